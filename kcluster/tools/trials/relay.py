@@ -3,6 +3,7 @@
 A failure of all requests needs no protocol: a *request* is then any bytes that the program sends,
 and a *response* any bytes that it gets. So it also works with TLS. To fail only one request, the
 relay tells them apart by their shapes. It listens on loopback, and connects to one address.
+`postgres_connection` has all that the relay changes in the bytes of a connection.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ import msgspec
 
 from kcluster.basics import open_files
 from kcluster.tools.trials.dependency_addresses import LOOPBACK, DependencyAddress
+from kcluster.tools.trials.postgres_connection import DatabaseRedirect, Redirector, RedirectRefusal
 from kcluster.tools.trials.request_selector import RequestSelector
 from kcluster.tools.trials.request_shapes import RequestShape, ShapeReader
 
@@ -68,6 +70,7 @@ class _Link(msgspec.Struct):
     """What the two directions of one connection share."""
 
     task: asyncio.Task[Any]
+    redirector: Redirector | None
     shapes: ShapeReader = msgspec.field(default_factory=ShapeReader)
     response_failure: RelayFailure | None = None
     """The failure of the next response, if a selector has picked its request."""
@@ -79,10 +82,22 @@ class TcpRelay:
     """Forwards TCP connections to one address, and makes them fail on demand. It runs in its own
     thread, and one other thread calls its public methods."""
 
-    def __init__(self, address: DependencyAddress, port: int = 0) -> None:
-        """Listen on `port`, or on a free one, and forward to `address`. Raises OSError if it cannot
+    def __init__(
+        self, address: DependencyAddress, port: int = 0, redirect: DatabaseRedirect | None = None
+    ) -> None:
+        """Listen on `port`, or on a free one, and forward to `address`. With a `redirect`, forward
+        only connections to PostgreSQL that it leads to the copy. Raises OSError if it cannot
         listen."""
         self.address = address
+        self.refusal = ""
+        """The first thing that the redirect has refused, as a sentence without any password."""
+        self.refusal_hint = ""
+        """What the user can do about the refusal."""
+        self.has_client_that_needs_tls = False
+        """Whether the redirect has refused encryption, and no client has gone on without it since.
+        It is also true for a moment while a client connects, so it only explains a failure."""
+        self.peak_connection_count = 0
+        """The most connections that the program has had open at once."""
         self.hit_count = 0
         """How many connections and requests have met the last failure."""
         self.requests = 0
@@ -99,6 +114,7 @@ class TcpRelay:
         """Why the relay cannot connect to the address, if it never could."""
         self.lacks_descriptors = False
         """Whether a connection was reset because of the limit of open files."""
+        self._redirect = redirect
         self._has_connected = False
         self._failure: RelayFailure | None = None
         self._is_due: Callable[[], bool] | None = None
@@ -213,6 +229,7 @@ class TcpRelay:
         sides = [client]
         assert connection is not None
         self._connections.add(connection)
+        self.peak_connection_count = max(self.peak_connection_count, len(self._connections))
         try:
             if self._refuses_all or len(self._connections) > CONNECTIONS_MAX:
                 self.hit_count += self._refuses_all
@@ -225,7 +242,7 @@ class TcpRelay:
             client.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             responses, server = await self._connect()
             sides.append(server)
-            link = _Link(connection)
+            link = _Link(connection, Redirector(self._redirect) if self._redirect else None)
             async with asyncio.TaskGroup() as directions:
                 directions.create_task(self._forward_requests(link, requests, client, server))
                 directions.create_task(self._forward_responses(link, responses, client))
@@ -238,8 +255,8 @@ class TcpRelay:
                 # A child that another thread has just forked may still have the listening socket.
                 with contextlib.suppress(OSError):
                     self._bound = _bind_loopback_sockets(self.port)
-        except* (OSError, RuntimeError):
-            pass  # One side has ended the connection.
+        except* (OSError, RuntimeError, RedirectRefusal):
+            pass  # One side has ended the connection, or the redirect has.
         finally:
             self._connections.discard(connection)
             self._held.pop(connection, None)
@@ -320,9 +337,29 @@ class TcpRelay:
                 break
             elif failure in (RelayFailure.RESET, RelayFailure.UNAVAILABLE):
                 raise _ResetConnection
+            if link.redirector:
+                chunk = self._apply_redirect(link.redirector, chunk, client)
             server.write(chunk)
             await server.drain()
         server.write_eof()
+
+    def _apply_redirect(
+        self, redirector: Redirector, chunk: bytes, client: asyncio.StreamWriter
+    ) -> bytes:
+        """Return what the server gets in place of the chunk. Raises RedirectRefusal."""
+        try:
+            redirected = redirector.read_request(chunk)
+        except RedirectRefusal as refusal:
+            self.has_client_that_needs_tls = False
+            if refusal.what and not self.refusal:
+                self.refusal_hint = refusal.hint  # Another thread reads it once `refusal` is set.
+                self.refusal = refusal.what
+            client.write(refusal.response)
+            raise
+        if redirected.to_client or redirected.has_startup:
+            self.has_client_that_needs_tls = not redirected.has_startup
+            client.write(redirected.to_client)
+        return redirected.to_server
 
     async def _is_response_due(self, link: _Link, failure: RelayFailure) -> bool:
         """Whether this failure applies to any response now, and not only to a selected one."""
@@ -349,7 +386,7 @@ class TcpRelay:
                 if await self._is_response_due(link, RelayFailure.LOSE_RESPONSE):
                     # The response to the write may come on another connection.
                     self._failure = None
-                    self.hit_count = 1
+                    self.hit_count = len(self._connections)
                     for connection in self._connections:
                         connection.cancel()
                     return

@@ -153,7 +153,7 @@ def test_the_response_that_is_lost_is_the_first_that_is_due(relay, sink, send) -
         with pytest.raises(ConnectionError):
             status(send("2"))
         assert status(send("2")) == 200
-    assert (relay.hit_count, bodies(sink)) == (1, ["1", "2", "2"])
+    assert (relay.hit_count, bodies(sink)) == (2, ["1", "2", "2"])  # Both were open.
 
 
 def test_a_connection_above_the_limit_is_reset(send, monkeypatch) -> None:

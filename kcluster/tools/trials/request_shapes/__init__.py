@@ -7,6 +7,10 @@ byte_stream  lets a parser read bytes that arrive in chunks
 sql          the shapes of SQL statements, and the prepared statements of a connection
 postgres, mysql, redis, http
              as much of each protocol as it takes to find a statement
+postgres_messages
+             splits and builds the messages of PostgreSQL, for a relay that changes them
+postgres_statements
+             says what a statement of PostgreSQL does
 """
 
 from kcluster.tools.trials.request_shapes.reader import ShapeReader

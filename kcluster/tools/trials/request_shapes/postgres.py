@@ -25,9 +25,9 @@ INCOMPLETE_START: Final = re.compile(rb"\0(\0.{0,5})?", re.DOTALL)
 
 COPY_DONE: Final = RequestShape("CopyDone", zlib.crc32(b"CopyDone"))
 
-_ENCRYPTION_CODES: Final = (80877103, 80877104)
-_NAME_BYTES: Final = 63
-"""The server ignores the rest of a statement's name (NAMEDATALEN)."""
+ENCRYPTION_CODES: Final = frozenset([80877103, 80877104])
+NAME_BYTES: Final = 63
+"""The server ignores the rest of the name of a statement or a database (NAMEDATALEN)."""
 _MESSAGE_HEAD_BYTES: Final = HEAD_BYTES + 1024
 """The name of a statement comes before its text."""
 
@@ -40,7 +40,7 @@ def parse_requests(stream: ByteStream) -> Parser[None]:
         if length < 8:
             return
         yield from stream.skip(length - 8)
-        if code not in _ENCRYPTION_CODES:
+        if code not in ENCRYPTION_CODES:
             break
     prepared = PreparedStatements()
     while True:
@@ -61,13 +61,13 @@ def _parse_message(kind: bytes, head: bytes, prepared: PreparedStatements) -> Pa
             yield from find_statement_shapes(first, POSTGRES_TOKEN)
         case b"P":  # Parse has the name of a statement, and its text.
             shape = combine_shapes(find_statement_shapes(second, POSTGRES_TOKEN))
-            prepared.add(first[:_NAME_BYTES], shape)
+            prepared.add(first[:NAME_BYTES], shape)
         case b"B":  # Bind has the names of a portal and a statement. Execute only continues it.
-            yield from prepared.execute(second[:_NAME_BYTES])
+            yield from prepared.execute(second[:NAME_BYTES])
         case b"c":  # CopyDone ends the data of a COPY, which takes effect only then.
             yield COPY_DONE
         case b"C" if first.startswith(b"S"):  # Close has an S, and the name of a statement.
-            prepared.remove(first[1:][:_NAME_BYTES])
+            prepared.remove(first[1:][:NAME_BYTES])
 
 
 def parse_responses(stream: ByteStream) -> Parser[None]:

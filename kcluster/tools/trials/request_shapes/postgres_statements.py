@@ -1,0 +1,98 @@
+"""Splits a text of PostgreSQL's SQL into statements, and finds those that reach beyond the database
+of their connection: postgresql.org/docs/current/sql-syntax-lexical.html
+
+The body of a function or of a DO block is a literal here. A backslash escapes only in E'...', as
+with the server's default for standard_conforming_strings.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from collections.abc import Iterator
+from typing import Final
+
+_TOKEN: Final = re.compile(
+    rb"""
+    --[^\n\r]* | (?P<comment>/\*)
+    | E'(?:[^'\\]++|\\.|'')*+'? | '[^']*+'?
+    | (?P<tag>\$(?:[A-Z_\x80-\xff][\w\x80-\xff]*+)?\$).*?(?:(?P=tag)|\Z)
+    | (?P<token>"[^"]*+"? | [A-Z_\x80-\xff][\w$\x80-\xff]*+ | [;(.,])
+    """,
+    re.VERBOSE | re.DOTALL | re.IGNORECASE,
+)
+_COMMENT_BORDER: Final = re.compile(rb"/\*|\*/")
+
+_SUSPECT_WORDS: Final = (b"DATABASE", b"OWNED", b"PG_TERMINATE_BACKEND", b"DBLINK")
+"""A text without any of these words needs no closer look."""
+_OUTSIDE_FUNCTION: Final = re.compile(
+    rb"PG_TERMINATE_BACKEND|DBLINK(_(CONNECT(_U)?|DISCONNECT|EXEC|OPEN|FETCH|CLOSE|IS_BUSY"
+    rb"|ERROR_MESSAGE|(SEND|CANCEL)_QUERY|(GET|BUILD_SQL)_[A-Z]+))?"
+)
+"""These functions end other sessions, or belong to postgresql.org/docs/current/dblink.html."""
+_OUTSIDE_STARTS: Final = (
+    [b"CREATE", b"DATABASE"],
+    [b"ALTER", b"DATABASE"],
+    [b"DROP", b"DATABASE"],
+    # These two also change the owners and the privileges of databases:
+    # postgresql.org/docs/current/sql-reassign-owned.html and sql-drop-owned.html
+    [b"REASSIGN", b"OWNED"],
+    [b"DROP", b"OWNED"],
+)
+_WORD_BEFORE_DATABASE: Final = {
+    b"COMMENT": b"ON",
+    b"SECURITY": b"ON",
+    b"GRANT": b"ON",
+    b"REVOKE": b"ON",
+    b"ALTER": b"IN",
+}
+"""In a statement with one of these verbs, DATABASE is a keyword after this word."""
+_AFTER_TABLE_NAME: Final = (b"TO", b"FROM", b".", b",", b"(", b";")
+"""Before one of these tokens, `database` is the name of a table, a schema or a column."""
+
+
+def find_outside_action(text: bytes) -> str:
+    """Return the name of the first action in the text that can change another database or end a
+    session, such as "DROP DATABASE", or "" if there is none. The name has no part of a literal."""
+    upper_text = text.upper()
+    if not any(word in upper_text for word in _SUSPECT_WORDS):
+        return ""
+    first: list[bytes] = []
+    last = deque([b""] * 3, maxlen=3)
+    for token, _ in _find_tokens(text):
+        if len(first) < 2:
+            first.append(token)
+        last.append(token)
+        preposition, name, _ = last
+        if first in _OUTSIDE_STARTS:
+            return b" ".join(first).decode()
+        is_keyword = name == b"DATABASE" and token not in _AFTER_TABLE_NAME
+        if is_keyword and _WORD_BEFORE_DATABASE.get(first[0]) == preposition:
+            return f"{first[0].decode()} ... {preposition.decode()} DATABASE"
+        if token == b"(" and (function := _OUTSIDE_FUNCTION.fullmatch(name.strip(b'"'))):
+            return f"{function[0].decode().lower()}()"
+        if token == b";":
+            first = []
+    return ""
+
+
+def _find_tokens(text: bytes) -> Iterator[tuple[bytes, int]]:
+    """Yield the words in upper case, the quoted names, and the signs `;(.,`, each with the position
+    after it. Literals and comments are left out."""
+    position = 0
+    while match := _TOKEN.search(text, position):
+        position = match.end()
+        if token := match["token"]:
+            yield token.upper(), position
+        elif match["comment"]:
+            position = _find_comment_end(text, position)
+
+
+def _find_comment_end(text: bytes, start: int) -> int:
+    """Return the position after the comment that is open at `start`. Comments nest."""
+    depth = 1
+    for border in _COMMENT_BORDER.finditer(text, start):
+        depth += 1 if border[0] == b"/*" else -1
+        if not depth:
+            return border.end()
+    return len(text)

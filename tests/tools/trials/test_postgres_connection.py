@@ -1,0 +1,171 @@
+"""What the relay changes in the bytes of a connection to PostgreSQL, wherever the chunks end."""
+
+from __future__ import annotations
+
+import itertools
+import random
+
+import pytest
+
+from kcluster.tools.trials import postgres_connection
+from kcluster.tools.trials.postgres_connection import DatabaseRedirect, Redirector, RedirectRefusal
+from kcluster.tools.trials.request_shapes.postgres_statements import find_outside_action
+
+REDIRECT = DatabaseRedirect(database="shop", copy="copy")
+SSL_REQUEST = bytes.fromhex("00000008 04d2162f")
+GSS_REQUEST = bytes.fromhex("00000008 04d21630")
+CANCEL_REQUEST = bytes.fromhex("00000010 04d2162e 00000001 00000002")
+
+
+def message(kind: str, body: str = "") -> bytes:
+    return kind.encode() + (len(body.encode()) + 4).to_bytes(4) + body.encode()
+
+
+def startup(*strings: str, version: str = "\0\3\0\0") -> bytes:
+    return message("", version + "".join(f"{string}\0" for string in strings) + "\0")
+
+
+def query(text: str) -> bytes:
+    return message("Q", f"{text}\0")
+
+
+def parse(text: str, name: str = "") -> bytes:
+    return message("P", f"{name}\0{text}\0\0\0")
+
+
+STARTUP = startup("user", "app", "database", "shop")
+REDIRECTED = startup("user", "app", "database", "copy")
+
+
+def chunks_of(data: bytes, seed: int) -> list[bytes]:
+    """Seed 0 gives one chunk, and seed 1 single bytes."""
+    chance = random.Random(seed)
+    share = seed if seed <= 1 else chance.random() / 4
+    borders = [index for index in range(1, len(data)) if chance.random() < share]
+    return [data[start:end] for start, end in itertools.pairwise([0, *borders, len(data)])]
+
+
+def redirect(data: bytes, seed: int = 0, to: DatabaseRedirect = REDIRECT):
+    """Return what the server gets, what the client gets, and the refusal."""
+    redirector = Redirector(to)
+    to_server = b""
+    to_client = b""
+    for chunk in chunks_of(data, seed):
+        try:
+            redirected = redirector.read_request(chunk)
+        except RedirectRefusal as refusal:
+            return to_server, to_client + refusal.response, refusal.what
+        to_server += redirected.to_server
+        to_client += redirected.to_client
+    return to_server, to_client, None
+
+
+def test_only_the_database_changes_wherever_the_chunks_end() -> None:
+    rest = message("p", "secret\0") + query("select 1") + parse("select $1") + message("S")
+    rest += message("d", "drop database shop;" * 20) + query("") + message("X")
+    for seed in range(200):
+        assert redirect(GSS_REQUEST + SSL_REQUEST + STARTUP + rest, seed) == (
+            REDIRECTED + rest,
+            b"NN",
+            None,
+        )
+
+
+@pytest.mark.parametrize(
+    ("given", "kept"),
+    [
+        (["user", "shop"], ["user", "shop"]),
+        (["database", "", "user", "shop"], ["user", "shop"]),
+        (["database", "other", "options", "", "database", "shop"], ["options", ""]),
+        (["database", "copy", "replication", "false"], ["replication", "false"]),
+    ],
+)
+def test_the_database_is_found_as_the_server_finds_it(given, kept) -> None:
+    version = "\0\3\0\2"
+    expected = startup(*kept, "database", "copy", version=version)
+    assert redirect(startup(*given, version=version)) == (expected, b"", None)
+
+
+def test_only_63_bytes_of_a_name_count() -> None:
+    long = DatabaseRedirect(database="s" * 63, copy="copy")
+    assert redirect(startup("user", "app", "database", "s" * 70), to=long)[0] == REDIRECTED
+    assert redirect(startup("user", "app", "database", "s" * 62), to=long)[2]
+
+
+@pytest.mark.parametrize(
+    ("data", "reason", "has_error"),
+    [
+        (startup("user", "app"), "the database app, and only shop has a copy", True),
+        (startup("database", "shop", "database", "other"), "the database other", True),
+        (startup("user", "app", "database", "shop", "database", ""), "the database app", True),
+        (startup("database", "app:secret@host/shop"), "to another database,", True),
+        (startup("database", "shop", "replication", "database"), "replication", True),
+        (startup("database", "shop", "", "", "database", "other"), "not version 3", False),
+        (startup("database", "shop", "user"), "not version 3", False),
+        (startup("database", "shop", version="\0\2\0\0"), "not version 3", False),
+        (startup("database", "shop", "options", "x" * 10_000), "not version 3", False),
+        (b"\0\0\0\4", "not version 3", False),
+        (b"PING\r\n", "not version 3", False),
+        (b"\x16\x03\x01", "TLS", False),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_nothing_of_another_start_reaches_the_server(data, reason, has_error) -> None:
+    for seed in range(5):
+        to_server, to_client, refusal = redirect(data + query("select 1"), seed)
+        assert to_server == b""
+        assert reason in refusal
+        assert (b"SFATAL\0" in to_client) == has_error
+
+
+def test_nothing_follows_a_cancel_request_or_a_client_that_gives_up() -> None:
+    for seed in range(5):
+        cancel = SSL_REQUEST + CANCEL_REQUEST + STARTUP
+        assert redirect(cancel, seed) == (CANCEL_REQUEST, b"N", None)
+        assert redirect(SSL_REQUEST + message("X") + STARTUP, seed) == (b"", b"N", None)
+
+
+@pytest.mark.parametrize("bad", [query("drop database shop"), parse("drop database shop", "s")])
+def test_no_byte_of_a_refused_statement_reaches_the_server(bad) -> None:
+    for seed in range(50):
+        to_server, _, refusal = redirect(STARTUP + query("select 1") + bad + message("S"), seed)
+        assert (REDIRECTED + query("select 1")).startswith(to_server)
+        assert "DROP DATABASE" in refusal
+
+
+def test_sql_is_refused_where_it_cannot_be_checked(monkeypatch) -> None:
+    monkeypatch.setattr(postgres_connection, "STATEMENT_BYTES_MAX", 100)
+    assert redirect(STARTUP + query("x" * 99))[2] is None
+    assert "more than the relay checks" in redirect(STARTUP + query("x" * 100))[2]
+    assert "not version 3" in redirect(STARTUP + b"Q\0\0\0\3")[2]
+
+
+@pytest.mark.parametrize(
+    ("text", "action"),
+    [
+        ("select 1; Drop /* a /* b */ ' */ Database if exists shop", "DROP DATABASE"),
+        ("select 'a\\'; -- it's\nalter database shop set work_mem = 1", "ALTER DATABASE"),
+        ("select a$b$; create database other", "CREATE DATABASE"),
+        ("comment on database \"shop\" is 'secret'", "COMMENT ... ON DATABASE"),
+        ("grant connect, temp on database shop to app", "GRANT ... ON DATABASE"),
+        ("revoke all on database shop from public", "REVOKE ... ON DATABASE"),
+        ("security label for x on database shop is null", "SECURITY ... ON DATABASE"),
+        ("alter role app in database shop set work_mem = 1", "ALTER ... IN DATABASE"),
+        ("reassign owned by app to other", "REASSIGN OWNED"),
+        ('select pg_catalog."pg_terminate_backend" (pid) from t', "pg_terminate_backend()"),
+        ("select dblink_exec('password=secret', 'delete from t')", "dblink_exec()"),
+        ("select * from dblink('', '') as t(a int)", "dblink()"),
+        ("alter table t drop database", ""),
+        ("alter table t alter database type text", ""),
+        ("select * from a join b on database is null", ""),
+        ("grant select on database to app; grant select on database.t to app", ""),
+        ("comment on column t.database is 'drop database shop'", ""),
+        ("select current_database(), datname from pg_database", ""),
+        ("select E'\\'; drop database a', $x$ $$; drop database a $x$ -- ; drop database a", ""),
+        ('select 1 as "; drop database a" /* /* */ ; drop database a */', ""),
+        ("insert into dblink_log (dblink) values ('pg_terminate_backend(1)')", ""),
+        ("create sequence s owned by t.id", ""),
+    ],
+)
+def test_statements_that_reach_beyond_the_copy_are_found(text, action) -> None:
+    assert find_outside_action(text.encode()) == action
