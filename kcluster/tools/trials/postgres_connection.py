@@ -1,29 +1,49 @@
 """What the relay changes in the bytes of one connection to PostgreSQL. It has no I/O and no clock.
 
 A `Redirector` leads the connection to the copy of the user's database, and refuses all that could
-reach the original. The messages are those of
-postgresql.org/docs/current/protocol-message-formats.html.
+reach the original.
+
+An `SqlErrorInjector` gives a statement an error while its connection stays healthy. It sends the
+server something else that fails, so the transaction is really aborted. The server's error quotes a
+*marker*, by which the injector recognises it and puts another error in its place.
+
+The messages are those of postgresql.org/docs/current/protocol-message-formats.html, and their order
+is that of postgresql.org/docs/current/protocol-flow.html.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
-from kcluster.tools.trials.request_shapes.postgres import ENCRYPTION_CODES, NAME_BYTES
+from kcluster.tools.trials.request_shapes.byte_stream import HEAD_BYTES
+from kcluster.tools.trials.request_shapes.postgres import (
+    ENCRYPTION_CODES,
+    INCOMPLETE_START,
+    NAME_BYTES,
+    START,
+)
 from kcluster.tools.trials.request_shapes.postgres_messages import (
-    InvalidLengthError,
     MessageSplitter,
     Piece,
     build_error,
     build_message,
 )
-from kcluster.tools.trials.request_shapes.postgres_statements import find_outside_action
+from kcluster.tools.trials.request_shapes.postgres_statements import (
+    Role,
+    Statement,
+    find_outside_action,
+    read_statement,
+    split_statements,
+)
+from kcluster.tools.trials.request_shapes.sql import PreparedStatements
 
 STATEMENT_BYTES_MAX: Final = 64 << 20
 """The relay buffers this much of the body of a Query or a Parse. A redirect refuses a longer
-one."""
+one, and a longer Query gets no SQL error."""
 STARTUP_BYTES_MAX: Final = 10_000
 """The server accepts no longer StartupMessage (MAX_STARTUP_PACKET_LENGTH in its pqcomm.h)."""
 
@@ -35,6 +55,26 @@ _FALSE_VALUES: Final = (b"false", b"off", b"no", b"0")
 postgresql.org/docs/current/protocol-replication.html"""
 
 _USE_DEPENDENCY: Final = "use --dependency with --state and --reset in place of --postgres"
+
+_STATEMENT_MARKER: Final = b"kcluster_fails_this_statement"
+_COMMIT_QUERY_MARKER: Final = b"kcluster_fails_this_commit_query"
+_COMMIT_PORTAL_MARKER: Final = b"kcluster_fails_this_commit_portal"
+_ROLLBACK_RESPONSES: Final = (b"3", b"1", b"2", b"C")
+"""CloseComplete, ParseComplete, BindComplete and CommandComplete answer the ROLLBACK that replaces
+the Execute of a COMMIT. A ROLLBACK in a Query gets only the last."""
+_ASYNCHRONOUS_RESPONSES: Final = (b"A", b"N", b"S")
+"""NotificationResponse, NoticeResponse and ParameterStatus may come between any two messages."""
+
+_UNKNOWN_STATEMENT: Final = Statement("", 0, Role.UNCOVERED)
+"""It stands for a prepared statement whose Parse the injector has not seen, or has forgotten."""
+
+# The codes are those of postgresql.org/docs/current/mvcc-serialization-failure-handling.html.
+_DEADLOCK: Final = build_error(severity="ERROR", sqlstate="40P01", text="deadlock detected")
+_SERIALIZATION_FAILURE: Final = build_error(
+    severity="ERROR",
+    sqlstate="40001",
+    text="could not serialize access due to read/write dependencies among transactions",
+)
 
 
 class DatabaseRedirect(msgspec.Struct, frozen=True, kw_only=True):
@@ -88,10 +128,9 @@ class Redirector:
         if self._messages is None:
             chunk = self._read_start(chunk, redirected)
         if self._messages is not None:
-            try:
-                pieces = list(self._messages.split(chunk))
-            except InvalidLengthError:
-                raise _unknown_protocol() from None
+            pieces = list(self._messages.split(chunk))
+            if self._messages.is_lost:
+                raise _unknown_protocol()
             for piece in pieces:
                 if piece.kind:
                     _check_statements(piece)
@@ -210,3 +249,176 @@ def _text_of(message: Piece) -> bytes:
     if message.kind == b"P":
         body = body.partition(b"\0")[2]
     return body.partition(b"\0")[0]
+
+
+class SqlErrorInjector:
+    """Reads all bytes of one connection, and returns what the other side gets in their place. It
+    accepts any bytes, and changes none unless they are PostgreSQL's protocol without encryption."""
+
+    def __init__(self, should_fail: Callable[[Statement, bytes], bool]) -> None:
+        """`should_fail` is called for each statement that the server is to execute, with its text
+        or its parameters. It may return True only if the statement `can_fail`."""
+        self.error_count = 0
+        """How many injected errors the program has got."""
+        self._should_fail = should_fail
+        self._start: bytes | None = b""
+        """The incomplete first message. It is None after the StartupMessage, and with other
+        protocols."""
+        self._is_postgres = False
+        self._requests = MessageSplitter(
+            dict.fromkeys((b"Q", b"P"), STATEMENT_BYTES_MAX)
+            | dict.fromkeys((b"B", b"C", b"E", b"S"), HEAD_BYTES)
+        )
+        self._responses = MessageSplitter(
+            dict.fromkeys((b"E", b"Z", *_ROLLBACK_RESPONSES, *_ASYNCHRONOUS_RESPONSES), HEAD_BYTES)
+        )
+        self._prepared = PreparedStatements()
+        self._bind: Piece | None = None
+        """The last Bind, until it is executed. A further Execute only fetches more rows."""
+        self._is_skipping = False
+        """Whether an Execute has been replaced. The server ignores all up to the next Sync."""
+        self._is_in_transaction = False
+        """Whether the statements so far have left a transaction block open."""
+        self._is_aborted = False
+        """Whether the server has sent an error, and no sign since that it works again."""
+        self._failing_commit_count = 0
+        """How many COMMITs have been replaced, and have not got their error yet."""
+        self._withheld: list[bytes] = []
+        """The last responses, as long as they may be those to a ROLLBACK of the injector."""
+
+    def read_request(self, chunk: bytes) -> bytes:
+        start_size = 0 if self._is_postgres else self._read_start(chunk)
+        pieces = self._requests.split(chunk[start_size:])
+        return chunk[:start_size] + b"".join(map(self._change_request, pieces))
+
+    def read_response(self, chunk: bytes) -> bytes:
+        if not self._is_postgres:
+            return chunk
+        return b"".join(map(self._change_response, self._responses.split(chunk)))
+
+    def _read_start(self, chunk: bytes) -> int:
+        """Return how many bytes of the chunk do not come after a StartupMessage."""
+        if self._start is None:
+            return len(chunk)
+        start = self._start + chunk
+        self._start = None
+        while START.match(start) and (length := int.from_bytes(start[:4])) >= 8:
+            if len(start) < length:
+                self._start = start
+                break
+            self._is_postgres = int.from_bytes(start[4:8]) not in ENCRYPTION_CODES
+            start = start[length:]
+            if self._is_postgres:
+                return len(chunk) - len(start)
+        if not start or INCOMPLETE_START.fullmatch(start):
+            self._start = start
+        return len(chunk)
+
+    def _change_request(self, piece: Piece) -> bytes:
+        name = piece.body[: NAME_BYTES + 1].partition(b"\0")[0]
+        match piece.kind:
+            case b"Q" if not self._is_skipping:
+                return self._change_query(piece)
+            case b"E" if not self._is_skipping:
+                return self._change_execute(piece)
+            case b"P":
+                self._prepared.add(name[:NAME_BYTES], read_statement(_text_of(piece)))
+            case b"B":
+                self._bind = piece
+            case b"C" if name.startswith(b"S"):  # Close has an S, and the name of a statement.
+                self._prepared.remove(name[1:])
+            case b"S":
+                self._is_skipping = False
+        return piece.data
+
+    def _change_query(self, query: Piece) -> bytes:
+        """The server executes the statements of a Query up to the first that fails."""
+        texts = split_statements(_text_of(query))
+        for index, text in enumerate(texts):
+            statement = read_statement(text)
+            if statement and statement.can_fail and not query.is_whole:
+                statement = replace(statement, role=Role.UNCOVERED)
+            if statement and self._decide(statement, text):
+                # An unknown column fails only when its statement has its turn. A syntax error would
+                # also fail the statements before it.
+                failing = b"SELECT " + _STATEMENT_MARKER
+                if statement.role is Role.COMMIT:
+                    failing = b"ROLLBACK; SELECT " + _COMMIT_QUERY_MARKER
+                return build_message(b"Q", b"".join(texts[:index]) + failing + b"\0")
+        return query.data
+
+    def _change_execute(self, execute: Piece) -> bytes:
+        portal, _, rest = (self._bind.body if self._bind else b"").partition(b"\0")
+        if not (self._bind and execute.is_whole and execute.body.startswith(portal + b"\0")):
+            return execute.data
+        self._bind = None
+        name, _, parameters = rest.partition(b"\0")
+        shape = next(self._prepared.execute(name[:NAME_BYTES]), None)
+        if shape is None:
+            return execute.data
+        statement = shape if isinstance(shape, Statement) else _UNKNOWN_STATEMENT
+        if not self._decide(statement, parameters):
+            return execute.data
+        self._is_skipping = True
+        if statement.role is Role.COMMIT:
+            return _build_failing_commit()
+        return _build_execute(_STATEMENT_MARKER)
+
+    def _decide(self, statement: Statement, content: bytes) -> bool:
+        """Follow the transaction through a statement, and return whether the statement fails."""
+        role = statement.role
+        # Without a transaction, or with one that is aborted, a COMMIT has nothing that could fail.
+        if role is Role.COMMIT and (self._is_aborted or not self._is_in_transaction):
+            statement = replace(statement, role=Role.ROLLBACK)
+        if role in (Role.BEGIN, Role.COMMIT, Role.ROLLBACK):
+            self._is_in_transaction = role is Role.BEGIN
+        fails = self._should_fail(statement, content)
+        assert statement.can_fail or not fails
+        self._failing_commit_count += fails and role is Role.COMMIT
+        return fails
+
+    def _change_response(self, piece: Piece) -> bytes:
+        data = piece.data
+        if piece.kind in _ASYNCHRONOUS_RESPONSES and piece.is_whole:
+            return data
+        if piece.kind in _ROLLBACK_RESPONSES and self._failing_commit_count:
+            self._withheld.append(data)
+            return self._withheld.pop(0) if len(self._withheld) > len(_ROLLBACK_RESPONSES) else b""
+        if piece.kind == b"Z":  # ReadyForQuery has the status E in an aborted transaction.
+            self._is_aborted = piece.body == b"E"
+        elif piece.kind == b"E":
+            self._is_aborted = True
+            data = self._change_error(piece)
+        data = b"".join(self._withheld) + data
+        self._withheld.clear()
+        return data
+
+    def _change_error(self, error: Piece) -> bytes:
+        if error.is_whole and _STATEMENT_MARKER in error.data:
+            self.error_count += 1
+            return _DEADLOCK
+        is_query = _COMMIT_QUERY_MARKER in error.data
+        if self._failing_commit_count and (is_query or _COMMIT_PORTAL_MARKER in error.data):
+            self.error_count += 1
+            self._failing_commit_count -= 1
+            del self._withheld[-1 if is_query else 0 :]
+            return _SERIALIZATION_FAILURE
+        self._failing_commit_count = 0  # After an error of its own, the server skips the COMMIT.
+        return error.data
+
+
+def _build_execute(portal: bytes) -> bytes:
+    """Return an Execute for all rows. If the portal does not exist, the error has its name."""
+    return build_message(b"E", portal + b"\0" + bytes(4))
+
+
+def _build_failing_commit() -> bytes:
+    """Return messages that end the transaction with a rollback and then fail, as a COMMIT that
+    fails does. The second Execute fails because a portal ends with its transaction."""
+    name = _COMMIT_PORTAL_MARKER + b"\0"
+    return (
+        build_message(b"C", b"S" + name)
+        + build_message(b"P", name + b"ROLLBACK\0" + bytes(2))
+        + build_message(b"B", name + name + bytes(6))
+        + _build_execute(_COMMIT_PORTAL_MARKER) * 2
+    )

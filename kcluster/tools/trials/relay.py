@@ -27,9 +27,14 @@ import msgspec
 
 from kcluster.basics import open_files
 from kcluster.tools.trials.dependency_addresses import LOOPBACK, DependencyAddress
-from kcluster.tools.trials.postgres_connection import DatabaseRedirect, Redirector, RedirectRefusal
+from kcluster.tools.trials.postgres_connection import (
+    DatabaseRedirect,
+    Redirector,
+    RedirectRefusal,
+    SqlErrorInjector,
+)
 from kcluster.tools.trials.request_selector import RequestSelector
-from kcluster.tools.trials.request_shapes import RequestShape, ShapeReader
+from kcluster.tools.trials.request_shapes import RequestShape, ShapeReader, Statement
 
 T = TypeVar("T")
 
@@ -64,6 +69,9 @@ class RelayFailure(enum.Enum):
     """Once, all connections are reset in place of a response."""
     HOLD_RESPONSE = enum.auto()
     """Requests are forwarded, and their responses wait in the relay."""
+    SQL_ERROR = enum.auto()
+    """A statement of PostgreSQL gets an error, and its connection stays healthy. This failure needs
+    a selector, which then picks among statements and not among requests."""
 
 
 class _Link(msgspec.Struct):
@@ -71,6 +79,7 @@ class _Link(msgspec.Struct):
 
     task: asyncio.Task[Any]
     redirector: Redirector | None
+    sql_errors: SqlErrorInjector
     shapes: ShapeReader = msgspec.field(default_factory=ShapeReader)
     response_failure: RelayFailure | None = None
     """The failure of the next response, if a selector has picked its request."""
@@ -120,7 +129,9 @@ class TcpRelay:
         self._is_due: Callable[[], bool] | None = None
         self._selector: RequestSelector | None = None
         self._failed_digest: int | None = None
+        self._failed_statement_digest: int | None = None
         self._watched: list[RequestShape] = []
+        self._watched_statements: list[RequestShape] = []
         self._checksums: set[int] = set()
         self._shape_counts: Counter[int] = Counter()
         self._deciding = asyncio.Lock()
@@ -141,12 +152,17 @@ class TcpRelay:
     def has_abandoned_request(self) -> bool:
         """Whether the relay has kept a selected request from the server, and has got no request of
         that shape since."""
-        return self._failed_digest is not None
+        return self._failed_digest is not None or self._failed_statement_digest is not None
 
     def watch(self) -> list[RequestShape]:
         """Return a list to which the relay adds the requests from now on, until the next call."""
         self._watched = []
         return self._watched
+
+    def watch_statements(self) -> list[RequestShape]:
+        """Like `watch`, but the list gets a `Statement` for each statement of PostgreSQL."""
+        self._watched_statements = []
+        return self._watched_statements
 
     def forget_requests(self) -> None:
         """Count each request as new again, as after a restart of the program."""
@@ -168,6 +184,7 @@ class TcpRelay:
         """
         self.hit_count = 0
         self._failed_digest = None
+        self._failed_statement_digest = None
         self._is_due = is_due
         self._shape_counts = Counter()
         self._selector = selector
@@ -242,7 +259,11 @@ class TcpRelay:
             client.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             responses, server = await self._connect()
             sides.append(server)
-            link = _Link(connection, Redirector(self._redirect) if self._redirect else None)
+            link = _Link(
+                task=connection,
+                redirector=Redirector(self._redirect) if self._redirect else None,
+                sql_errors=SqlErrorInjector(self._note_statement),
+            )
             async with asyncio.TaskGroup() as directions:
                 directions.create_task(self._forward_requests(link, requests, client, server))
                 directions.create_task(self._forward_responses(link, responses, client))
@@ -298,8 +319,24 @@ class TcpRelay:
             link.may_be_due = count <= ALWAYS_ASKED or count.bit_count() == 1
         return shape
 
+    def _note_statement(self, statement: Statement, content: bytes) -> bool:
+        """Count a statement of PostgreSQL, and return whether it gets an SQL error."""
+        if len(self._watched_statements) < WATCHED_MAX:
+            self._watched_statements.append(statement)
+        if statement.digest == self._failed_statement_digest:
+            self._failed_statement_digest = None
+        if self._failure is not RelayFailure.SQL_ERROR:
+            return False
+        assert self._selector is not None
+        if not (self._selector.selects(statement, content) and statement.can_fail):
+            return False
+        self._failed_statement_digest = statement.digest
+        return True
+
     def _failure_of(self, shape: RequestShape | None, chunk: bytes) -> RelayFailure | None:
         """Return the failure that applies to a chunk that the program has sent."""
+        if self._failure is RelayFailure.SQL_ERROR:
+            return None
         if self._failure is None or self._selector is None:
             return self._failure
         if not (shape and self._selector.selects(shape, chunk)):
@@ -339,7 +376,7 @@ class TcpRelay:
                 raise _ResetConnection
             if link.redirector:
                 chunk = self._apply_redirect(link.redirector, chunk, client)
-            server.write(chunk)
+            server.write(link.sql_errors.read_request(chunk))
             await server.drain()
         server.write_eof()
 
@@ -390,6 +427,9 @@ class TcpRelay:
                     for connection in self._connections:
                         connection.cancel()
                     return
+            errors_before = link.sql_errors.error_count
+            chunk = link.sql_errors.read_response(chunk)
+            self.hit_count += link.sql_errors.error_count - errors_before
             client.write(chunk)
             await client.drain()
         client.write_eof()

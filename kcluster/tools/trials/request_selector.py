@@ -18,7 +18,8 @@ class RequestSelector:
         """The checksums of the earlier requests of this shape, which a retry may send again."""
 
     def selects(self, shape: RequestShape, content: bytes) -> bool:
-        """Count a request, and return whether it has to fail. `content` is its first chunk."""
+        """Count a request, and return whether it has to fail. `content` is its first chunk, or the
+        text or the parameters of a statement."""
         if shape.digest != self._point.digest:
             return False
         self._seen_count += 1

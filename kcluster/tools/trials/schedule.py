@@ -39,13 +39,21 @@ class Task(msgspec.Struct, frozen=True, eq=False, kw_only=True):
 
 def in_order(tasks: Iterable[Task], jobs: int) -> list[Task]:
     """Put the most revealing trials first. If the others run one at a time, the quickest comes
-    first, so that a loss shows early. Otherwise the longest does, so that all end together."""
+    first, so that a loss shows early. Otherwise the longest does, so that all end together.
+
+    A sweep of SQL errors has no estimate before the trace, and counts as the shortest other sweep.
+    """
+    tasks = list(tasks)
+    sweeps_s = [sum(task.estimates_s) for task in tasks if isinstance(task.subject, Sweep)]
+    shortest_sweep_s = min(filter(None, sweeps_s), default=0)
 
     def priority(task: Task) -> tuple[int, bool, float]:
         trial = task.subject
         if isinstance(trial, Trial) and trial.scenario_id in MOST_REVEALING and not trial.is_single:
             return MOST_REVEALING.index(trial.scenario_id), not trial.target.is_dependency, 0
         seconds = sum(task.estimates_s)
+        if isinstance(trial, Sweep):
+            seconds = max(seconds, shortest_sweep_s)
         return len(MOST_REVEALING), False, seconds if jobs == 1 else -seconds
 
     return sorted(tasks, key=priority)
@@ -62,6 +70,8 @@ def estimate_points_s(
 ) -> list[float]:
     """Return the estimate for each fault point of a sweep."""
     usual_count = USUAL_POINT_COUNT if sweep.dependency else len(profile.target_topics) + 1
+    if sweep.failure.is_sql_error:  # The dependency may not be PostgreSQL.
+        usual_count = 0
     count = len(sweep.points(trace)) if trace else usual_count
     point_s = profile.pace.commit_s + plan.settle + 1
     if sweep.failure.kills:

@@ -41,6 +41,8 @@ from kcluster.tools.trials.trial_planning import InputPhases
 
 TRIES_PER_POINT: Final = 2
 
+_FAILURES_IN_BATCHES: Final = (PointFailure.ONCE, PointFailure.SQL_ERROR_ONCE)
+
 
 class Sweep(msgspec.Struct, frozen=True):
     failure: PointFailure
@@ -57,15 +59,21 @@ class Sweep(msgspec.Struct, frozen=True):
 
     def replaces(self, trial: Trial) -> bool:
         """Whether `trial` is a run with a single record that the fault points make needless."""
+        if self.failure.is_sql_error:  # Only the trace shows whether this sweep has any point.
+            return False
         is_own = trial.scenario_id == self.trials[0].scenario_id
         return is_own and trial.is_single and self.covers(trial.target)
+
+    def path_of(self, record: TracedRecord) -> Sequence[FaultPoint]:
+        """Return the points of a record that can have this kind of failure."""
+        return record.statements if self.failure.is_sql_error else record.path
 
     def points(self, trace: Trace) -> list[FaultPoint]:
         """Return the different requests of the traced records."""
         points: dict[object, FaultPoint] = {}
         for record in trace.records:
-            for point in record.path:
-                is_due = self.failure is PointFailure.ONCE or not point.is_in_batch
+            for point in self.path_of(record):
+                is_due = self.failure in _FAILURES_IN_BATCHES or not point.is_in_batch
                 if is_due and self.covers(point.target):
                     points.setdefault(point.identity, point)
         return list(points.values())
@@ -87,11 +95,14 @@ def sweeps_of(trials: Sequence[Trial], profile: Profile) -> list[Sweep]:
         return []
     relayed = profile.dependencies_with_points
     http = [target for target in relayed if target.kind is TargetKind.HTTP]
+    tcp = [target for target in relayed if target.kind is TargetKind.TCP]
     sweeps: list[Sweep] = []
     for failure in trials[0].scenario.point_failures:
         dependencies: Sequence[Target | None] = [*relayed, None]
         if failure is PointFailure.UNAVAILABLE:
             dependencies = http
+        elif failure.is_sql_error:
+            dependencies = tcp
         sweeps += [Sweep(failure, dependency, trials) for dependency in dependencies]
     return sweeps
 
@@ -146,7 +157,8 @@ class SweepRunner:
         with open_run(self._setup, History(trial=trial), self._profile.pace) as run:
             run.start_first_time()
             for record in self._trace.records:
-                point = next((point for point in record.path if point.identity in self._open), None)
+                path = self._sweep.path_of(record)
+                point = next((point for point in path if point.identity in self._open), None)
                 is_ahead = record.index >= len(run.history.lines_given())
                 if point and is_ahead and not self._try_point(run, record, point):
                     break

@@ -10,7 +10,7 @@ import contextlib
 import itertools
 import zlib
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 import msgspec
@@ -30,7 +30,7 @@ from kcluster.tools.trials.checker.profile import Profile
 from kcluster.tools.trials.record_kinds import first_of_other_kinds
 from kcluster.tools.trials.reference_runs import finish_reference
 from kcluster.tools.trials.relay import WATCHED_MAX
-from kcluster.tools.trials.request_shapes import RequestShape
+from kcluster.tools.trials.request_shapes import RequestShape, Role, Statement
 from kcluster.tools.trials.run import ProgramRun, never, open_run
 from kcluster.tools.trials.scenario_steps.context import inject_faults, writers_of
 from kcluster.tools.trials.scenario_steps.point_faults import KAFKA_ERRORS
@@ -80,6 +80,8 @@ class TracedRecord(msgspec.Struct, frozen=True):
     path: list[FaultPoint]
     is_batch: bool = False
     """Whether this entry stands for all records from `index` on, which the program gets at once."""
+    statements: list[FaultPoint] = []
+    """The statements of PostgreSQL that can get an SQL error. A request may have several."""
 
 
 class Trace(msgspec.Struct, frozen=True):
@@ -93,6 +95,9 @@ class Trace(msgspec.Struct, frozen=True):
     """How long a single record waits for its commit. A portion of the input may take longer."""
     ambiguous: list[str] = []
     """The fault points whose requests also come without a record."""
+    uncovered_statements: dict[str, list[str]] = {}
+    """Each dependency that is PostgreSQL, with the verbs of the statements to which the relay
+    cannot give an SQL error although the server could."""
 
     @property
     def affordable_count(self) -> int:
@@ -111,11 +116,16 @@ def describe_gaps(trace: Trace) -> list[str]:
             f"the faults at {join_with_and(trace.ambiguous)} may have missed the record's own"
             " request, because such requests also come without a record"
         )
-    points = [point for record in trace.records for point in record.path]
+    points = [point for record in trace.records for point in record.path + record.statements]
     databases = {point.target.name for point in points if point.target.kind is TargetKind.TCP}
     gaps += [
         f"{name} returned no error on a healthy connection, such as a deadlock"
-        for name in sorted(databases)
+        for name in sorted(databases - trace.uncovered_statements.keys())
+    ]
+    gaps += [
+        f"{name} returned no error on a healthy connection to {join_with_and(verbs)}"
+        for name, verbs in sorted(trace.uncovered_statements.items())
+        if verbs
     ]
     repetitive = {point.target.name for point in points if point.equal_count > OCCURRENCES_MAX}
     gaps += [
@@ -166,10 +176,14 @@ def trace_requests(setup: SharedSetup, profile: Profile) -> Trace:
         opaque=opaque,
         commit_s=min(tracer.commit_times_s),
         ambiguous=tracer.ambiguous,
+        uncovered_statements=tracer.uncovered_statements,
     )
 
 
 class _Tracer:
+    """The requests that the tracer keeps for PostgreSQL also have a `Statement` for each of their
+    statements."""
+
     def __init__(self, run: ProgramRun, profile: Profile, lines: list[Line]) -> None:
         self._run = run
         self._profile = profile
@@ -192,11 +206,26 @@ class _Tracer:
         records = []
         for index, requests in self._requests.items():
             path: list[FaultPoint] = []
+            statements: list[FaultPoint] = []
             for target, shapes in requests.items():
                 caused = [shape for shape in shapes if (target, shape) not in self._background]
-                path += _points_of(target, caused)
-            records.append(TracedRecord(index, path))
+                path += _points_of(target, [s for s in caused if not isinstance(s, Statement)])
+                statements += _points_of(target, [s for s in caused if isinstance(s, Statement)])
+            records.append(TracedRecord(index, path, statements=statements))
         return records
+
+    @property
+    def uncovered_statements(self) -> dict[str, list[str]]:
+        seen = set(self._batch_requests)
+        for requests in self._requests.values():
+            seen.update((target, shape) for target in requests for shape in requests[target])
+        verbs: dict[str, set[str]] = {}
+        for target, shape in seen:
+            if isinstance(shape, Statement):
+                uncovered = verbs.setdefault(target.name, set())
+                if shape.role is Role.UNCOVERED:
+                    uncovered.add(shape.name or "an unknown statement")
+        return {name: sorted(verbs[name]) for name in verbs}
 
     @property
     def spare_count(self) -> int:
@@ -231,16 +260,26 @@ class _Tracer:
         """Give the input up to this many records, and keep the reference. Return the requests to
         each dependency whose requests can be told apart."""
         run = self._run
-        targets = self._profile.dependencies_with_points
-        relays = {target: run.dependencies.relays[target.name] for target in targets}
-        watched = {target: relay.watch() for target, relay in relays.items()}
+        read_requests = self._watch()
         if self.given_count:
             run.begin_history(History())
         run.send_input(self._lines[self.given_count : count])
         finish_reference(run)
         run.setup.histories.references.append(run.history)
         self.given_count = count
-        return {target: list(watched[target]) for target in relays if not relays[target].is_opaque}
+        relays = run.dependencies.relays
+        requests = read_requests()
+        return {
+            target: requests[target] for target in requests if not relays[target.name].is_opaque
+        }
+
+    def _watch(self) -> Callable[[], dict[Target, list[RequestShape]]]:
+        """Return a function that returns the requests to each dependency since this call."""
+        targets = self._profile.dependencies_with_points
+        relays = {target: self._run.dependencies.relays[target.name] for target in targets}
+        requests = {target: relay.watch() for target, relay in relays.items()}
+        statements = {target: relay.watch_statements() for target, relay in relays.items()}
+        return lambda: {target: requests[target] + statements[target] for target in targets}
 
     def watch_idle_program(self) -> None:
         """Learn which requests come without a record. The wait is longer while a request is
@@ -252,17 +291,21 @@ class _Tracer:
         ]
         reading = set(filter(_only_reads, itertools.chain(*counts, self._batch_requests)))
         irregular = {request for request in reading if len({c[request] for c in counts}) > 1}
-        targets = self._profile.dependencies_with_points
-        watched = {target: run.dependencies.relays[target.name].watch() for target in targets}
+        read_requests = self._watch()
 
         def idle_requests() -> set[tuple[Target, RequestShape]]:
-            return {(target, shape) for target in targets for shape in list(watched[target])}
+            requests = read_requests()
+            return {(target, shape) for target in requests for shape in requests[target]}
 
         run.sleep_until(never, run.plan.settle, "health checks")
         run.sleep_until(lambda: irregular <= idle_requests(), IDLE_S, "health checks")
         self._background = reading & idle_requests()
         others = idle_requests().intersection(itertools.chain(*counts)) - reading
-        names = {f"{shape.name or 'a request'} to {target.name}" for target, shape in others}
+        names = {
+            f"{shape.name or 'a request'} to {target.name}"
+            for target, shape in others
+            if not isinstance(shape, Statement)
+        }
         self.ambiguous = sorted(names)
 
     def batch(self, index: int) -> list[TracedRecord]:
@@ -273,12 +316,22 @@ class _Tracer:
         request, its second occurrence becomes a point too, because a program may treat a failure
         inside a batch differently from a failure of the whole batch.
         """
+        path = self._batch_points(index, of_statements=False)
+        statements = self._batch_points(index, of_statements=True)
+        record = TracedRecord(index, path, is_batch=True, statements=statements)
+        return [record] if path or statements else []
+
+    def _batch_points(self, index: int, *, of_statements: bool) -> list[FaultPoint]:
         known_points = {
-            (point.target, point.digest) for record in self.records for point in record.path
+            (point.target, point.digest)
+            for record in self.records
+            for point in (record.statements if of_statements else record.path)
         }
         record_count = min(len(self._lines) - index - len(self.commit_times_s), WATCHED_MAX)
         path = []
         for (target, shape), count in self._batch_requests.items():
+            if isinstance(shape, Statement) != of_statements or not _can_fail(shape):
+                continue
             is_known = (target, shape.digest) in known_points
             is_caused = (target, shape) not in self._background
             if is_caused and (not is_known or count > max(record_count / 4, 2)):
@@ -290,7 +343,7 @@ class _Tracer:
                     is_in_batch=True,
                 )
                 path.append(point)
-        return [TracedRecord(index, path[:BATCH_POINTS_MAX], is_batch=True)] if path else []
+        return path[:BATCH_POINTS_MAX]
 
     def trace(self, index: int) -> None:
         run = self._run
@@ -321,13 +374,17 @@ def _only_reads(request: tuple[Target, RequestShape]) -> bool:
     return shape.name.removeprefix("BEGIN+") in _ONLY_READING.get(target.kind, ())
 
 
+def _can_fail(shape: RequestShape) -> bool:
+    return not isinstance(shape, Statement) or shape.can_fail
+
+
 def _points_of(target: Target, shapes: Sequence[RequestShape]) -> Iterator[FaultPoint]:
     """Yield the fault points of the requests that one record has caused to a target."""
     totals = Counter(shape.digest for shape in shapes)
     counts: Counter[int] = Counter()
     for position, shape in enumerate(shapes, 1):
         counts[shape.digest] += 1
-        if counts[shape.digest] <= OCCURRENCES_MAX:
+        if counts[shape.digest] <= OCCURRENCES_MAX and _can_fail(shape):
             yield FaultPoint(
                 target=target,
                 name=shape.name,

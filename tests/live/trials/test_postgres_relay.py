@@ -10,10 +10,14 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
+from psycopg.pq import TransactionStatus
 
+from kcluster.tools.trials.checker.fault_points import FaultPoint, Target, TargetKind
 from kcluster.tools.trials.dependency_addresses import parse_address
 from kcluster.tools.trials.postgres_connection import DatabaseRedirect
-from kcluster.tools.trials.relay import TcpRelay
+from kcluster.tools.trials.relay import RelayFailure, TcpRelay
+from kcluster.tools.trials.request_selector import RequestSelector
+from kcluster.tools.trials.request_shapes.postgres_statements import read_statement
 from tests.support.live.servers import installed
 from tests.support.waiting import wait_until
 
@@ -104,3 +108,128 @@ def test_a_statement_can_be_cancelled(databases, relay) -> None:
         assert b"canceling statement" in waiting.pgconn.get_result().error_message
         waiting.close()
     assert not relay.refusal
+
+
+# --- SQL errors -----------------------------------------------------------------------------
+
+INSERT = "insert into orders (id) values (%s)"
+UPDATE = "update orders set id = id + %s"
+COPY = "copy orders (id) from stdin"
+
+
+@pytest.fixture(params=["with a redirect", "without a redirect"])
+def any_relay(request, postgres: str, databases: DatabaseRedirect) -> Iterator[TcpRelay]:
+    redirect = databases if request.param == "with a redirect" else None
+    with contextlib.closing(TcpRelay(parse_address(postgres), redirect=redirect)) as relay:
+        yield relay
+
+
+def failing(relay: TcpRelay, text: str, *, occurrence: int = 1, is_repeated: bool = False):
+    statement = read_statement(text.replace("%s", "1").encode())
+    point = FaultPoint(
+        target=Target(TargetKind.TCP, "$DB"),
+        name=statement.name,
+        digest=statement.digest,
+        occurrence=occurrence,
+    )
+    selector = RequestSelector(point, is_repeated=is_repeated)
+    return relay.inject_failure(RelayFailure.SQL_ERROR, selector=selector)
+
+
+def store_with_simple_queries(connection: psycopg.Connection) -> None:
+    for text in ("begin", INSERT % 1, INSERT % 2, UPDATE % 10, "commit"):
+        connection.execute(text, prepare=False)
+
+
+def store_with_one_query(connection: psycopg.Connection) -> None:
+    connection.execute(f"begin; {INSERT % 1}; /* ; */ {INSERT % 2}; {UPDATE % 10}; commit;")
+
+
+def store_with_prepared_statements(connection: psycopg.Connection) -> None:
+    connection.execute("begin", prepare=True)
+    connection.execute(INSERT, [1], prepare=True)
+    connection.execute(INSERT, [2], prepare=True)
+    connection.execute(UPDATE, [10], prepare=True)
+    connection.execute("commit", prepare=True)
+
+
+def store_with_executemany(connection: psycopg.Connection) -> None:
+    with connection.transaction():
+        connection.cursor().executemany(INSERT, [[1], [2]])
+        connection.execute(UPDATE, [10])
+
+
+def store_in_a_pipeline(connection: psycopg.Connection) -> None:
+    with connection.pipeline():
+        connection.execute("begin")
+        connection.execute(INSERT, [1])
+        connection.execute(INSERT, [2])
+        connection.execute(UPDATE, [10])
+        connection.execute("commit")
+
+
+@pytest.mark.parametrize(
+    "store",
+    [
+        store_with_simple_queries,
+        store_with_one_query,
+        store_with_prepared_statements,
+        store_with_executemany,
+        store_in_a_pipeline,
+    ],
+)
+def test_each_statement_fails_as_on_the_server_and_can_be_retried(
+    postgres, databases, any_relay, store
+) -> None:
+    relay = any_relay
+    with connect(relay, databases.copy, autocommit=True) as connection:
+        for text, occurrence in [(INSERT, 1), (INSERT, 2), (UPDATE, 1), ("commit", 1)]:
+            with failing(relay, text, occurrence=occurrence):
+                with pytest.raises(psycopg.Error) as raised:
+                    store(connection)
+                assert raised.value.sqlstate == ("40001" if text == "commit" else "40P01")
+                is_over = text == "commit" or store is store_with_executemany
+                status = TransactionStatus.IDLE if is_over else TransactionStatus.INERROR
+                assert connection.info.transaction_status == status
+                assert relay.has_abandoned_request
+                connection.rollback()
+                assert stored_ids(postgres, databases.copy) == []
+                store(connection)
+            assert (relay.hit_count, relay.has_abandoned_request) == (1, False)
+            assert stored_ids(postgres, databases.copy) == [11, 12]
+            connection.execute("delete from orders")
+
+
+def test_a_lasting_error_hits_each_attempt_and_spares_earlier_statements(databases, relay) -> None:
+    with connect(relay, databases.database, autocommit=True) as connection:
+        with failing(relay, INSERT, occurrence=2, is_repeated=True):
+            for _ in range(8):  # psycopg prepares a statement when it has run five times.
+                connection.execute(INSERT, [1])
+                with pytest.raises(psycopg.errors.DeadlockDetected):
+                    connection.execute(INSERT, [2])
+        connection.execute(INSERT, [2])
+    assert relay.hit_count == 8
+
+
+def test_a_commit_without_an_intact_transaction_gets_no_error(databases, relay) -> None:
+    with (
+        connect(relay, databases.database, autocommit=True) as connection,
+        failing(relay, "commit", is_repeated=True),
+    ):
+        connection.execute("commit")
+        with pytest.raises(psycopg.errors.DivisionByZero):
+            connection.execute("begin; select 1 / 0; commit")
+        assert connection.execute("commit").statusmessage == "ROLLBACK"
+    assert relay.hit_count == 0
+
+
+def test_a_copy_fails_before_its_data(postgres, databases, relay) -> None:
+    def copy(connection: psycopg.Connection) -> None:
+        with connection.transaction(), connection.cursor().copy(COPY) as rows:
+            rows.write_row([1])
+
+    with connect(relay, databases.database) as connection, failing(relay, COPY):
+        with pytest.raises(psycopg.errors.DeadlockDetected):
+            copy(connection)
+        copy(connection)
+    assert stored_ids(postgres, databases.copy) == [1]

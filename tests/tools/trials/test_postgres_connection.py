@@ -8,8 +8,17 @@ import random
 import pytest
 
 from kcluster.tools.trials import postgres_connection
-from kcluster.tools.trials.postgres_connection import DatabaseRedirect, Redirector, RedirectRefusal
-from kcluster.tools.trials.request_shapes.postgres_statements import find_outside_action
+from kcluster.tools.trials.postgres_connection import (
+    DatabaseRedirect,
+    Redirector,
+    RedirectRefusal,
+    SqlErrorInjector,
+)
+from kcluster.tools.trials.request_shapes.postgres_statements import (
+    Role,
+    find_outside_action,
+    read_statement,
+)
 
 REDIRECT = DatabaseRedirect(database="shop", copy="copy")
 SSL_REQUEST = bytes.fromhex("00000008 04d2162f")
@@ -169,3 +178,137 @@ def test_sql_is_refused_where_it_cannot_be_checked(monkeypatch) -> None:
 )
 def test_statements_that_reach_beyond_the_copy_are_found(text, action) -> None:
     assert find_outside_action(text.encode()) == action
+
+
+# --- SQL errors -----------------------------------------------------------------------------
+
+SYNC = message("S")
+READY = message("Z", "I")
+
+
+def execute(portal: str = "") -> bytes:
+    return message("E", f"{portal}\0\0\0\0\0")
+
+
+def bind(name: str = "") -> bytes:
+    return message("B", f"\0{name}\0" + "\0" * 6)
+
+
+def extended(*texts: str) -> bytes:
+    return b"".join(parse(text) + bind() + execute() for text in texts)
+
+
+def completed(*tags: str) -> bytes:
+    return b"".join(message("1") + message("2") + message("C", f"{tag}\0") for tag in tags)
+
+
+def error(text: str) -> bytes:
+    return message("E", f"SERROR\0C34000\0M{text}\0\0")
+
+
+def inject(verb: str, requests: bytes, responses: bytes = b"", *, seed: int = 0):
+    """Fail each statement with the verb. Return the verbs that the injector has seen, what the
+    server gets after the StartupMessage, and what the client gets."""
+    verbs = []
+
+    def should_fail(statement, content) -> bool:
+        verbs.append(statement.name)
+        return statement.name == verb and statement.can_fail
+
+    injector = SqlErrorInjector(should_fail)
+    start = SSL_REQUEST + STARTUP
+    to_server = b"".join(map(injector.read_request, chunks_of(start + requests, seed)))
+    to_client = b"".join(map(injector.read_response, chunks_of(responses, seed)))
+    assert to_server.startswith(start)
+    return verbs, to_server.removeprefix(start), to_client
+
+
+def test_one_statement_of_a_pipeline_fails_wherever_the_chunks_end() -> None:
+    marker = "kcluster_fails_this_statement"
+    rest = extended("insert into t values (2)", "commit") + SYNC + query("rollback")
+    requests = extended("begin", "insert into t values (1)")
+    responses = completed("BEGIN") + error(f'portal "{marker}" does not exist') + READY
+    deadlock = message("E", "SERROR\0VERROR\0C40P01\0Mdeadlock detected\0\0")
+    for seed in range(200):
+        assert inject("INSERT", requests + rest, responses, seed=seed) == (
+            ["BEGIN", "INSERT", "ROLLBACK"],
+            requests.removesuffix(execute()) + execute(marker) + rest,
+            completed("BEGIN") + deadlock + READY,
+        )
+
+
+def test_the_statements_of_a_query_run_up_to_the_one_that_fails() -> None:
+    before = "begin; insert into t values (';');"
+    for seed in range(50):
+        _, to_server, _ = inject("UPDATE", query(f"{before} update t set a = 1; end"), seed=seed)
+        assert to_server == query(f"{before}SELECT kcluster_fails_this_statement")
+
+
+@pytest.mark.parametrize(
+    ("requests", "own", "added", "marker"),
+    [
+        (query("begin; commit"), message("C", "BEGIN\0"), message("C", "ROLLBACK\0"), "query"),
+        (
+            extended("begin", "commit") + SYNC,
+            completed("BEGIN") + message("1") + message("2"),
+            message("3") + completed("ROLLBACK"),
+            "portal",
+        ),
+    ],
+    ids=["query", "portal"],
+)
+def test_the_client_sees_nothing_of_the_rollback_of_a_commit(requests, own, added, marker) -> None:
+    failure = error(f"kcluster_fails_this_commit_{marker}")
+    later = READY + completed("SELECT 0")
+    expected = own + postgres_connection._SERIALIZATION_FAILURE + later
+    for seed in range(200):
+        assert inject("COMMIT", requests, own + added + failure + later, seed=seed)[2] == expected
+
+
+def test_no_response_is_withheld_after_an_error_of_the_server() -> None:
+    responses = completed("BEGIN") + error("duplicate key") + READY + message("1")
+    requests = extended("begin", "insert into t values (1)", "commit") + SYNC
+    assert inject("COMMIT", requests, responses)[2] == responses
+
+
+def test_a_statement_counts_when_it_begins_to_run() -> None:
+    requests = parse("select a from t", "s") + SYNC + bind("s") + execute() + execute()
+    requests += message("C", "Ss\0") + bind("s") + execute() + query(";") + query("deallocate all")
+    assert inject("DELETE", requests)[:2] == (["SELECT", ""], requests)
+
+
+def test_a_query_that_is_too_long_passes(monkeypatch) -> None:
+    monkeypatch.setattr(postgres_connection, "STATEMENT_BYTES_MAX", 100)
+    requests = query("delete from t".ljust(100))
+    assert inject("DELETE", requests)[1] == requests
+    assert b"kcluster" in inject("DELETE", query("delete from t".ljust(99)))[1]
+
+
+@pytest.mark.parametrize(
+    "start", [b"GET / ", SSL_REQUEST + b"\x16\x03", b"\0\0\0\0\0\3\0\0", STARTUP + b"Q\0\0\0\3"]
+)
+def test_other_bytes_pass_unchanged(start) -> None:
+    for seed in range(50):
+        injector = SqlErrorInjector(lambda *_: True)
+        data = start + STARTUP + query("delete from t") + random.Random(seed).randbytes(100)
+        assert b"".join(map(injector.read_request, chunks_of(data, seed))) == data
+
+
+@pytest.mark.parametrize(
+    ("role", "texts"),
+    [
+        (Role.DATA, ["select a from t", "select store($1)", "(select 1)", "copy t from stdin"]),
+        (Role.DATA, ["/* c */ with a as (select 1) delete from t", "call store()", "lock t"]),
+        (Role.BEGIN, ["begin", "start transaction read only"]),
+        (Role.COMMIT, ["commit;", "end transaction"]),
+        (Role.ROLLBACK, ["rollback", "abort work"]),
+        (Role.OTHER, ["set a = 1", "savepoint s", "release s", "rollback to s", "discard all"]),
+        (
+            Role.OTHER,
+            ["select 1", "select pg_catalog.version()", "select set_config('a', '', 'f')"],
+        ),
+        (Role.UNCOVERED, ["commit and chain", "commit prepared 'a'", "prepare transaction 'a'"]),
+    ],
+)
+def test_the_role_of_a_statement(role, texts) -> None:
+    assert [read_statement(text.encode()).role for text in texts] == [role] * len(texts)

@@ -31,6 +31,7 @@ END_TXN = FaultPoint(target=COORDINATORS, name="EndTxn")
 BEGIN = "BEGIN, the 1st of 3 requests to $DB,"
 INSERT = "INSERT, the 2nd of 3 requests to $DB,"
 COMMIT = "COMMIT, the 3rd of 3 requests to $DB,"
+SQL_ERRORS = (PointFailure.SQL_ERROR_ONCE, PointFailure.SQL_ERROR_ALWAYS)
 RETRIED = Refusal(seconds=40, attempt_count=21, is_outlasted=True)
 
 
@@ -73,7 +74,7 @@ def test_each_request_fails_in_each_way_and_the_last_line_counts_them(app: Scrip
     assert re.match(r"\[(\d+) of \1 done\]", notes.splitlines()[-1])
     assert re.search(r"^\[1 of \d+ done, about \d+ min left\] ", notes, re.MULTILINE)
     assert "outlasted --refuse-for 40s" in printed
-    for failure in set(PointFailure) - {PointFailure.UNAVAILABLE}:
+    for failure in set(PointFailure) - {PointFailure.UNAVAILABLE, *SQL_ERRORS}:
         assert runs_of(app, failure) == [[("BEGIN", 5), ("INSERT", 6), ("COMMIT", 7)]]
 
 

@@ -105,10 +105,22 @@ class PointFailure(enum.StrEnum):
     RESPONSE_LOST = "lost its response"
     KILL_BEFORE = "waited, and the program was killed"
     KILL_AFTER = "took effect, and the program was killed"
+    SQL_ERROR_ONCE = "got a deadlock error once"
+    SQL_ERROR_ALWAYS = "got a deadlock error each time"
+
+    @property
+    def is_sql_error(self) -> bool:
+        """Whether a statement gets an error that aborts its transaction, on a connection that stays
+        healthy."""
+        return self in (PointFailure.SQL_ERROR_ONCE, PointFailure.SQL_ERROR_ALWAYS)
 
     @property
     def is_lasting(self) -> bool:
-        return self in (PointFailure.ALWAYS, PointFailure.UNAVAILABLE)
+        return self in (
+            PointFailure.ALWAYS,
+            PointFailure.UNAVAILABLE,
+            PointFailure.SQL_ERROR_ALWAYS,
+        )
 
     @property
     def takes_effect(self) -> bool:
@@ -125,7 +137,10 @@ class PointFault(msgspec.Struct, frozen=True):
 
     @property
     def description(self) -> str:
-        return f"{self.point.description} {self.failure}"
+        failure = self.failure.value
+        if self.point.name in ("COMMIT", "END"):
+            failure = failure.replace("deadlock", "serialization")
+        return f"{self.point.description} {failure}"
 
 
 def _ordinal(number: int) -> str:

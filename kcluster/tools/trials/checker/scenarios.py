@@ -178,7 +178,12 @@ _REFUSE: Final = Scenario(
     fails_dependency=True,
     can_end_before_commit=True,
     refuses_at_once=True,
-    point_failures=(PointFailure.ALWAYS, PointFailure.ONCE),
+    point_failures=(
+        PointFailure.ALWAYS,
+        PointFailure.ONCE,
+        PointFailure.SQL_ERROR_ALWAYS,
+        PointFailure.SQL_ERROR_ONCE,
+    ),
     finds=FindingKind.LOST,
     findings_of_resending=(),
 )

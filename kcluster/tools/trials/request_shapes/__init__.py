@@ -13,7 +13,8 @@ postgres_statements
              says what a statement of PostgreSQL does
 """
 
+from kcluster.tools.trials.request_shapes.postgres_statements import Role, Statement
 from kcluster.tools.trials.request_shapes.reader import ShapeReader
 from kcluster.tools.trials.request_shapes.shape import RequestShape
 
-__all__ = ["RequestShape", "ShapeReader"]
+__all__ = ["RequestShape", "Role", "ShapeReader", "Statement"]

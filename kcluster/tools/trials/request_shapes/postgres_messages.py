@@ -3,15 +3,12 @@ postgresql.org/docs/current/protocol-message-formats.html"""
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
 HEADER_BYTES: Final = 5
 """A message begins with its kind and its length. The length counts itself, but not the kind."""
-
-
-class InvalidLengthError(Exception):
-    """A message has a length below 4, so the start of the next message is unknown."""
 
 
 class Piece(NamedTuple):
@@ -34,19 +31,23 @@ class MessageSplitter:
         """`head_bytes` has the wanted kinds of messages, each with the most bytes of its body that
         the splitter buffers. It returns all other bytes at once, apart from half a header."""
         self._head_bytes = head_bytes
-        self.unread = bytearray()
+        self.is_lost = False
+        """Whether a message has had a length below 4. All bytes pass from then on."""
+        self._unread = bytearray()
         self._passing_bytes = 0
         """How many of the next bytes belong to a message whose header has been read."""
 
     def split(self, chunk: bytes) -> Iterator[Piece]:
-        """Yield the pieces that the chunk completes. Raises InvalidLengthError, and then leaves the
-        bytes that it has not yielded in `unread`."""
-        unread = self.unread
+        """Yield the pieces that the chunk completes."""
+        unread = self._unread
         unread += chunk
         while True:
             while self._passing_bytes + HEADER_BYTES <= len(unread):
                 kind, size = self._header_at(self._passing_bytes)
-                if kind in self._head_bytes:
+                if size < 0:
+                    self.is_lost = True
+                    size = sys.maxsize
+                elif kind in self._head_bytes:
                     break
                 self._passing_bytes += HEADER_BYTES + size
             if passing := self._take(self._passing_bytes):
@@ -63,14 +64,12 @@ class MessageSplitter:
 
     def _header_at(self, start: int) -> tuple[bytes, int]:
         """Return the kind of a message, and the size of its body."""
-        size = int.from_bytes(self.unread[start + 1 : start + HEADER_BYTES]) - 4
-        if size < 0:
-            raise InvalidLengthError
-        return bytes(self.unread[start : start + 1]), size
+        size = int.from_bytes(self._unread[start + 1 : start + HEADER_BYTES]) - 4
+        return bytes(self._unread[start : start + 1]), size
 
     def _take(self, size: int) -> bytes:
-        data = bytes(self.unread[:size])
-        del self.unread[:size]
+        data = bytes(self._unread[:size])
+        del self._unread[:size]
         return data
 
 

@@ -38,6 +38,8 @@ _RELAY_FAILURES: Final = {
     PointFailure.RESPONSE_LOST: RelayFailure.LOSE_RESPONSE,
     PointFailure.KILL_BEFORE: RelayFailure.HOLD,
     PointFailure.KILL_AFTER: RelayFailure.HOLD_RESPONSE,
+    PointFailure.SQL_ERROR_ONCE: RelayFailure.SQL_ERROR,
+    PointFailure.SQL_ERROR_ALWAYS: RelayFailure.SQL_ERROR,
 }
 
 HitCounter = Callable[[], int]
