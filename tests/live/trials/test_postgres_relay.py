@@ -218,7 +218,7 @@ def test_a_commit_without_an_intact_transaction_gets_no_error(databases, relay) 
     ):
         connection.execute("commit")
         with pytest.raises(psycopg.errors.DivisionByZero):
-            connection.execute("begin; select 1 / 0; commit")
+            connection.execute("begin; select 1 / 0")
         assert connection.execute("commit").statusmessage == "ROLLBACK"
     assert relay.hit_count == 0
 

@@ -9,8 +9,10 @@ from msgspec.structs import replace
 
 from kcluster.tools.trials import tracing, trial_runner
 from kcluster.tools.trials.checker.fault_points import PointFailure, Target, TargetKind
+from kcluster.tools.trials.checker.scenarios import Trial
 from kcluster.tools.trials.request_shapes import RequestShape
 from kcluster.tools.trials.request_shapes.postgres_statements import read_statement
+from kcluster.tools.trials.sweeps import Sweep
 from kcluster.tools.trials.tracing import Trace
 from tests.support.histories import finishes
 from tests.support.trials import Scripted
@@ -69,6 +71,13 @@ def test_a_loss_at_an_sql_error_fails_refuse(app: Scripted, with_statements) -> 
     app.at_points[fault] = lambda before, after: {"lifetimes": [finishes(before)]}
     code, printed, _ = app.command("--trial", "refuse")
     assert (code, f"lost when {fault}\n" in printed) == (11, True)
+
+
+def test_a_sweep_of_sql_errors_replaces_no_run_with_a_single_record() -> None:
+    trial = Trial("refuse", DATABASE)
+    single = replace(trial, is_single=True)
+    assert Sweep(PointFailure.ONCE, DATABASE, [trial]).replaces(single)
+    assert not Sweep(PointFailure.SQL_ERROR_ONCE, DATABASE, [trial]).replaces(single)
 
 
 def test_statements_of_a_batch_fail_at_their_second_occurrence() -> None:
