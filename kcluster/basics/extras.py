@@ -41,6 +41,7 @@ EXTRAS: Final = {
             "googleapis-common-protos>=1.70,<2": "google.type",
         },
     ),
+    "postgres": PackageExtra("test-app --postgres", {"psycopg[binary]>=3.2,<4": "psycopg"}),
     "web": PackageExtra(
         "the TUI in a browser",
         {"aiohttp>=3.10,<4": "aiohttp", "textual-serve>=1.1.3,<2": "textual_serve"},

@@ -137,7 +137,7 @@ def check_dependencies(wanted: list[str], *extras: str) -> DoctorFinding:
             missing.append(line)
             continue
         present.append(f"{name} {version}")
-        bounds = line[len(name) :]
+        bounds = line[len(name) :].rpartition("]")[2]  # A package may have extras of its own.
         if not satisfies_bounds(version, bounds):
             problems.append(f"{name} {version} is not {bounds.strip()}")
             missing.append(line)

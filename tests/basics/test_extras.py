@@ -95,12 +95,12 @@ def test_pipx_gets_only_what_is_missing(
 @pytest.mark.parametrize(
     ("fields", "more", "arguments"),
     [
-        ('directory = "HERE"', "", ["HERE[registry,web]"]),
-        ('path = "HERE", extras = ["test"]', "", ["HERE[registry,test,web]"]),
-        ('editable = "HERE"', "", ["--editable", "HERE[registry,web]"]),
-        ('directory = "HERE"', 'python = "3.13"', ["--python", "3.13", "HERE[registry,web]"]),
-        ('git = "https://example.org/k"', "", ["git+https://example.org/k[registry,web]"]),
-        ('git = "ssh://git@example.org/k?rev=v1"', "", ["git+ssh://git@example.org/k@v1[registry,web]"]),
+        ('directory = "HERE"', "", ["HERE[EXTRAS]"]),
+        ('path = "HERE", extras = ["test"]', "", ["HERE[postgres,registry,test,web]"]),
+        ('editable = "HERE"', "", ["--editable", "HERE[EXTRAS]"]),
+        ('directory = "HERE"', 'python = "3.13"', ["--python", "3.13", "HERE[EXTRAS]"]),
+        ('git = "https://example.org/k"', "", ["git+https://example.org/k[EXTRAS]"]),
+        ('git = "ssh://git@example.org/k?rev=v1"', "", ["git+ssh://git@example.org/k@v1[EXTRAS]"]),
     ],
 )  # fmt: skip
 def test_a_tool_of_uv_is_installed_from_its_source_with_the_extras_that_it_has(
@@ -108,7 +108,10 @@ def test_a_tool_of_uv_is_installed_from_its_source_with_the_extras_that_it_has(
 ) -> None:
     here = str(environment.folder)
     environment.as_uv_tool(fields.replace("HERE", here), more)
-    expected = [argument.replace("HERE", here) for argument in arguments]
+    expected = [
+        argument.replace("HERE", here).replace("EXTRAS", "postgres,registry,web")
+        for argument in arguments
+    ]
     assert shlex.split(advice()) == ["uv", "tool", "install", *expected]
 
 
@@ -140,6 +143,10 @@ def test_schemas_give_the_same_advice(
     assert raised.value.hint == advice("registry")
 
 
+def test_doctor_checks_the_bounds_of_a_package_with_an_extra() -> None:
+    assert check_dependencies(["psycopg[binary]>=999"]).text.endswith(" is not >=999")
+
+
 def test_doctor_warns_of_a_missing_extra(
     environment: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -151,4 +158,4 @@ def test_doctor_warns_of_a_missing_extra(
         WARNING,
         "web, for pages: absent is missing",
     )
-    assert advising_files.hint == "uv tool install '/[registry,web]'"
+    assert advising_files.hint == "uv tool install '/[postgres,registry,web]'"

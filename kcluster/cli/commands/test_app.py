@@ -73,21 +73,31 @@ def test_app(
     ),
     ignore: list[str] | None = option(
         "--ignore FIELD",
-        "Do not compare this field, such as value.attempt or 'header retries'; can be repeated."
-        " Fields that vary without faults are left out anyway: in keys, headers, nested JSON and"
-        " the columns of other text.",
+        "Do not compare this field, such as value.attempt, 'header retries' or the column"
+        " orders.updated_at; can be repeated. The name of a table leaves out that table. Fields"
+        " that vary without faults are left out anyway: in keys, headers, nested JSON and the"
+        " columns of other text.",
+    ),
+    postgres: list[str] | None = option(
+        "--postgres NAME[:PORT]",
+        "Variable with the address of a PostgreSQL database, in a form that --dependency takes."
+        " Each run gets a copy of the database, whose tables are results, and the trials make it"
+        " fail. The database itself is not changed. It must have no session at the start, and at"
+        " most 256 MiB. The user must own it and have CREATEDB. What the address leaves out comes"
+        " from PGDATABASE, PGUSER, PGPASSWORD and ~/.pgpass. For a server on another machine, add"
+        " its host, as in DATABASE_URL@db.example.com. Can be repeated.",
     ),
     state: str = option(
         "--state COMMAND",
-        "Shell command that prints the results in a database, one in each line. Leave out columns"
-        " that the database generates, such as serial ids.",
+        "Shell command that prints the results in a database without --postgres, one in each line."
+        " Leave out columns that the database generates, such as serial ids.",
         "",
     ),
     reset: str = option(
         "--reset COMMAND",
         "Shell command that deletes the results of --state before each run. Runs are then serial,"
         " unless each --dependency has {run} in its variables. A database file that the program"
-        " creates in its working directory needs no reset.",
+        " creates in its working directory needs no reset, and neither does --postgres.",
         "",
     ),
     dependency: list[str] | None = option(
@@ -137,8 +147,9 @@ def test_app(
     ),
     jobs: int | None = option(
         "-j, --jobs N",
-        "Number of runs at once. By default, what memory, processors and the limit of open files"
-        " allow. With a fixed port, or with --reset and no {run}, only one runs at a time.",
+        "Number of runs at once. By default, what memory, processors, the limit of open files and"
+        " the free connections of --postgres allow. With a fixed port, or with --reset and no"
+        " {run}, only one runs at a time.",
         min=1,
     ),
     brokers: start.Brokers = None,
@@ -175,10 +186,11 @@ def test_app(
     default, topics have 2 partitions, and min.insync.replicas is 2. Each instance of the program
     has its own directory, TMPDIR and java.io.tmpdir, and a free port in PORT unless that is set.
     The shell commands of the options get the same directory and variables, but the real address of
-    each dependency.
+    each dependency. For --postgres, they get an address of the run's copy.
 
     \b
     kcluster test-app --input in=orders.jsonl -- python app.py
+    kcluster test-app -i in=orders.jsonl --postgres DATABASE_URL -- python storing.py
     kcluster test-app -i in=orders.jsonl --expect exactly-once -o junit -- java -jar app.jar
     kcluster test-app -i in=orders.jsonl --http-sink WEBHOOK_URL -- node notify.js
     kcluster test-app -i in=orders.jsonl --trial hold-one --keep -- python app.py
@@ -202,6 +214,7 @@ def test_app(
         feed=feed,
         state=state,
         reset=reset,
+        postgres=postgres or (),
         dependencies=dependency or (),
         http_sinks=http_sink or (),
         break_command=break_command,

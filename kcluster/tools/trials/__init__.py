@@ -47,8 +47,11 @@ feeders           give the program its input, through topics or a command, and s
                   committed
 schemas           encodes the input and decodes the results, if the cluster has a schema registry
 dependencies      the databases and HTTP services of a run, with their relays
+dependency_options
+                  reads the options that name a dependency, and checks its address
 dependency_addresses/
                   finds the host, the port and the passwords in the address of a dependency
+postgres/         gives each run a copy of the user's PostgreSQL database
 secret_mask       hides passwords and other secrets in what is printed or stored
 relay             the TCP relay to a dependency, which holds, resets or refuses on demand
 request_shapes    tells the requests to a dependency apart

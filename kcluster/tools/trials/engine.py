@@ -25,7 +25,7 @@ from msgspec.structs import replace
 from kcluster.basics import open_files
 from kcluster.basics.clock import wall_ms
 from kcluster.basics.limits import DEFAULT_BROKERS
-from kcluster.basics.wording import printable, similar_names
+from kcluster.basics.wording import pluralize, printable, similar_names
 from kcluster.client.argument_checks import ArgumentChecker
 from kcluster.cluster import Cluster
 from kcluster.cluster.spec import ClusterSpec, parse_topic_option
@@ -84,9 +84,9 @@ def run_trials(program: Sequence[str], inputs: Mapping[str, str | Path], **optio
     """Do what `kcluster test-app` does. `inputs` has a file for each topic that the program reads,
     and `options` are the fields of `TrialPlan`, such as `expect="exactly-once"`. The others are
     `strict`, `fail_on`, `trials`, `lookups`, `outputs` (for `--results`), `last_value`, `ignore`,
-    `feed`, `state`, `reset`, `dependencies`, `http_sinks`, `break_command`, `repair_command`,
-    `topics`, `env`, `timeout`, `settle`, `refuse_for`, `jobs`, `keep`, and `cluster` with arguments
-    of `Cluster`.
+    `feed`, `state`, `reset`, `postgres`, `dependencies`, `http_sinks`, `break_command`,
+    `repair_command`, `topics`, `env`, `timeout`, `settle`, `refuse_for`, `jobs`, `keep`, and
+    `cluster` with arguments of `Cluster`.
 
     Returns the report if the expectation holds. Raises CheckFailed with the text of the verdict if
     it is broken, and Unhealthy if there is no verdict."""
@@ -115,7 +115,8 @@ def run_test_plan(
     interrupt = None
     try:
         try:
-            _run_all(setup, scenario_ids, begun_s)
+            with dependencies.open_databases(setup.dependencies, setup.warn):
+                _run_all(setup, scenario_ids, begun_s)
         except (Unhealthy, TimedOut) as error:
             histories.problem = verdict.describe_problem(error, histories)
         except KeyboardInterrupt as error:
@@ -151,10 +152,11 @@ def _run_all(setup: SharedSetup, scenario_ids: Sequence[str], begun_s: float) ->
     setup.result_pool.fill(profile)
     wanted_jobs = _max_parallel_runs(setup, profile.first)
     possible_jobs = _runs_within_file_limit(setup, wanted_jobs)
-    jobs = 1 if why_alone else possible_jobs
     if possible_jobs < wanted_jobs and not why_alone:
         tell = setup.warn if setup.plan.jobs else setup.progress.say
         tell(open_files.describe_fewer_jobs(possible_jobs, wanted_jobs))
+    possible_jobs = _runs_within_connections(setup, possible_jobs, is_told=not why_alone)
+    jobs = 1 if why_alone else possible_jobs
     stop_s = begun_s + STOP_AFTER_LOSS_S if jobs > 1 else begun_s
     runner = TrialRunner(setup, profile, scenario_ids, math.inf if setup.plan.trials else stop_s)
     duration = describe_estimate(runner.estimate_s(jobs))
@@ -259,12 +261,19 @@ def _what_runs_share(setup: SharedSetup) -> str:
     the user says that dependencies without {run} keep nothing that `--reset` deletes."""
     plan = setup.plan
     services = setup.dependencies
-    shared = [service.name for service in services if service.variables and not service.is_per_run]
+    shared = [
+        service.name
+        for service in services
+        if service.variables and not (service.is_per_run or service.copier)
+    ]
     if plan.cluster.get("port"):
         return "--port is fixed; let the program read KAFKA_BOOTSTRAP_SERVERS"
     for service in services:
         if service.port:
             return f"the relay's port is fixed; let the program read {service.name}"
+    if plan.reset and plan.postgres and not (shared or setup.has_database_per_run):
+        why = "they may share what --reset deletes; leave it out, as a copy is new, or give --jobs"
+        return "" if plan.jobs else why
     if plan.reset and not setup.has_database_per_run:
         return "they share a database; put {run} into its address in --dependency, as in shop_{run}"
     if plan.reset and shared and not plan.jobs:
@@ -294,5 +303,25 @@ def _runs_within_file_limit(setup: SharedSetup, wanted: int) -> int:
     descriptors = RUN_DESCRIPTORS + brokers * BROKER_DESCRIPTORS
     if not platform.IS_LINUX:
         descriptors += descriptors // 2  # Without eventfd, each mailbox of libzmq is a socket pair.
-    descriptors += len(setup.dependencies) * DEPENDENCY_DESCRIPTORS
+    # The commands have a relay of their own to each copy of a database.
+    relay_count = sum(2 if service.copier else 1 for service in setup.dependencies)
+    descriptors += relay_count * DEPENDENCY_DESCRIPTORS
     return max(open_files.count_fitting(wanted, descriptors), 1)
+
+
+def _runs_within_connections(setup: SharedSetup, wanted: int, *, is_told: bool) -> int:
+    """Return how many of `wanted` parallel runs the servers of `--postgres` have connections for.
+    The number of `--jobs` stays, with a warning. Without `is_told`, nothing is printed."""
+    counts = dependencies.count_runs_within_connections(setup.dependencies)
+    name = min(counts, key=counts.__getitem__, default="")
+    if not name or counts[name] >= wanted:
+        return wanted
+    message = (
+        f"the server of {name} has free connections for {pluralize(counts[name], 'run')} at a time,"
+        f" and not for {wanted}; raise max_connections and the user's CONNECTION LIMIT, or make the"
+        " program's pool smaller"
+    )
+    if is_told:
+        tell = setup.warn if setup.plan.jobs else setup.progress.say
+        tell(message)
+    return wanted if setup.plan.jobs else counts[name]

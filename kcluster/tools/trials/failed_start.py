@@ -75,6 +75,8 @@ class Observations(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the brokers require TLS or SASL."""
     unused_dependencies: Sequence[str] = ()
     """The dependencies to whose relays the program has sent nothing."""
+    tls_dependencies: Sequence[str] = ()
+    """The databases of `--postgres` to which the program would connect only with TLS."""
     skips_partitions: bool = False
     """Whether the program assigns its partitions itself, and reads only some of them."""
     is_working: bool = False
@@ -106,6 +108,10 @@ class Explanation(msgspec.Struct, frozen=True):
 
 def explain_failed_start(observed: Observations) -> Explanation:
     is_connected = bool(observed.apis - _HANDSHAKE_APIS)
+    if observed.tls_dependencies:
+        name = observed.tls_dependencies[0]
+        observation = f"it has asked {name} for TLS, which the relay of --postgres has to decline"
+        return Explanation(observation, "turn TLS off in the program, as sslmode=disable does")
     if observed.exit_code in EXIT_HINTS and not is_connected:
         return Explanation(NOT_CONNECTED, EXIT_HINTS[observed.exit_code])
     if reported := _explain_unreachable_database(observed) or _explain_unread_list(observed):
@@ -128,12 +134,13 @@ def _explain_unreachable_database(observed: Observations) -> Explanation | None:
     if port is None:
         return None
     observation = f"it reports that it cannot reach {_SERVERS[port]} on port {port}"
+    option = "--postgres" if _SERVERS[port] == "PostgreSQL" else "--dependency"
     if observed.unused_dependencies:
         name = observed.unused_dependencies[0]
-        hint = "--dependency with the variable from which the program reads that address"
+        hint = f"{option} with the variable from which the program reads that address"
         return Explanation(f"{observation}, and it has sent nothing to {name}", hint)
     return Explanation(
-        observation, "start that server, and give --dependency the variable of its address"
+        observation, f"start that server, and give {option} the variable of its address"
     )
 
 
@@ -243,7 +250,8 @@ def _explain_unfinished_input(observed: Observations) -> Explanation:
     if plan.state or plan.http_sinks:
         return Explanation(observation, _check_input(observed))
     return Explanation(
-        observation, "--state or --http-sink, if its results go to a database or a service"
+        observation,
+        "--postgres, --state or --http-sink, if its results go to a database or a service",
     )
 
 

@@ -61,6 +61,9 @@ class TrialPlan(msgspec.Struct, frozen=True, kw_only=True):
     feed: str = ""
     state: str = ""
     reset: str = ""
+    postgres: Sequence[str] = ()
+    """Variables with the addresses of PostgreSQL databases of which each run gets a copy. They have
+    the form of `dependencies`, followed by @HOST for a server on another machine."""
     dependencies: Sequence[str] = ()
     """Variables with the addresses of databases and HTTP services, each as NAME or NAME:PORT."""
     http_sinks: Sequence[str] = ()
@@ -103,8 +106,8 @@ class TrialPlan(msgspec.Struct, frozen=True, kw_only=True):
             problem = f"the expectation is at-least-once or exactly-once, not {self.expect!r}"
         elif bool(self.break_command) != bool(self.repair_command):
             problem = "--break and --repair need each other"
-        elif isinstance(self.dependencies, str) or isinstance(self.http_sinks, str):
-            problem = "dependencies and http_sinks are lists of names"
+        elif str in map(type, (self.postgres, self.dependencies, self.http_sinks)):
+            problem = "postgres, dependencies and http_sinks are lists of names"
         elif self.keep and len(self.trials) != 1:
             problem = "--keep keeps the cluster of one trial, which --trial names"
         elif any(seconds is not None and seconds <= 0 for seconds in durations):
@@ -119,6 +122,18 @@ class TrialPlan(msgspec.Struct, frozen=True, kw_only=True):
     def knows_one_broker(self) -> bool:
         """Whether the program may have only the address of the first broker."""
         return bool(self.cluster.get("port")) or names_first_broker(self.env)
+
+    @property
+    def shell_words(self) -> dict[str, Sequence[str]]:
+        """The words of the program and the text of each command, by their names in messages."""
+        return {
+            "the command line of the program": self.program,
+            "the command of --feed": [self.feed],
+            "the command of --state": [self.state],
+            "the command of --reset": [self.reset],
+            "the command of --break": [self.break_command],
+            "the command of --repair": [self.repair_command],
+        }
 
     def for_run(self, number: int) -> TrialPlan:
         """Return the plan with {run} in its commands replaced by this number."""

@@ -14,7 +14,7 @@ import socket
 import subprocess
 import tempfile
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 import pytest
@@ -49,20 +49,33 @@ def serving(command: Sequence[str], ready: str, **more) -> Iterator[None]:
             server.send_signal(signal.SIGINT)
 
 
-@pytest.fixture(scope="session")
-def postgres() -> Iterator[str]:
-    """The URL of the server, without a database. PostgreSQL does not run as root."""
+@contextlib.contextmanager
+def postgres_server(
+    *settings: str, prepare: Callable[[Path], object] = lambda folder: None
+) -> Iterator[int]:
+    """Yield the port of a new server with these NAME=VALUE settings and the superuser `shop`.
+    `prepare` may change the data directory before the start. PostgreSQL does not run as root."""
     user = {"user": "nobody"} if os.geteuid() == 0 else {}
     with tempfile.TemporaryDirectory() as folder:
         if user:
             shutil.chown(folder, **user)
         create = [installed("initdb", "postgresql"), "-NA", "trust", "-U", "shop", folder]
         subprocess.run(create, check=True, capture_output=True, cwd=folder, **user)
+        prepare(Path(folder))
+        for file in Path(folder).iterdir() if user else ():
+            shutil.chown(file, **user)
         port = free_port()
         command = [installed("postgres", "postgresql"), "-FD", folder, "-k", "", "-p", str(port)]
-        command += ["-h", "127.0.0.1", "-c", "wal_level=logical"]  # for Debezium
+        command += ["-h", "127.0.0.1", *(f"--{setting}" for setting in settings)]
         with serving(command, "ready to accept", cwd=folder, **user):
-            yield f"postgresql://shop:{PASSWORD}@localhost:{port}"
+            yield port
+
+
+@pytest.fixture(scope="session")
+def postgres() -> Iterator[str]:
+    """The URL of the server, without a database."""
+    with postgres_server("wal_level=logical") as port:  # for Debezium
+        yield f"postgresql://shop:{PASSWORD}@localhost:{port}"
 
 
 @pytest.fixture(scope="session")

@@ -75,7 +75,12 @@ CASES = {
     "no database": (
         {"apis": CONSUMER, "printed": 'server at "::1", port 5432 failed: Connection refused'},
         "cannot reach PostgreSQL on port 5432",
-        "start that server",
+        "start that server, and give --postgres",
+    ),
+    "a database with TLS": (
+        {"tls_dependencies": ["$DB"]},
+        "has asked $DB for TLS",
+        "turn TLS off",
     ),
     "a database in another variable": (
         {"printed": "connect ECONNREFUSED 127.0.0.1:6379", "unused_dependencies": ["$DB"]},
@@ -106,7 +111,7 @@ CASES = {
     "results that nobody sees": (
         {"apis": CONSUMER, "reads": ["orders"]},
         "it reads orders, and writes to no topic",
-        "--state or --http-sink",
+        "--postgres, --state or --http-sink",
     ),
     "a crash at the input": (
         {"apis": CONSUMER, "reads": ["orders"], "exit_code": 1},

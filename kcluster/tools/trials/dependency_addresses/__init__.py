@@ -8,6 +8,7 @@ settings          divides lists of KEYWORD=VALUE, and finds the server and the p
 urls              URLs, also those of JDBC and Prisma, and the DSN of Go's MySQL driver
 keyword_strings   the strings of libpq, ADO.NET, ODBC, PDO and StackExchange.Redis
 oracle            Oracle's Easy Connect and connect descriptors
+postgres          the database, the user and the TLS setting in an address of PostgreSQL
 environment       the variables and files with which a driver would choose another server
 """
 

@@ -63,6 +63,7 @@ _STACK_EXCHANGE: Final = Syntax(
     password_hint="one host, and a password without a comma, which this syntax cannot express",
 )
 
+_SEMICOLON_SEPARATOR: Final = re.compile(r";[\w ]+=|;$")
 _SQL_SERVER_KEYWORDS: Final = frozenset({"trustedconnection", "multipleactiveresultsets"})
 """Only SQL Server's drivers know these keywords. Other keywords, such as `Initial Catalog`, are
 also known to the drivers of MySQL or PostgreSQL."""
@@ -71,7 +72,7 @@ also known to the drivers of MySQL or PostgreSQL."""
 def parse_keywords(text: str) -> DependencyAddress:
     """Read a string whose settings are separated by blanks or by semicolons. A password may contain
     either, but only the right syntax finds a host. Raises AddressError."""
-    has_semicolons = re.search(r";[\w ]+=|;$", text)
+    has_semicolons = _SEMICOLON_SEPARATOR.search(text)
     likely = _parse_ado_net if has_semicolons else _parse_libpq
     other = _parse_libpq if has_semicolons else _parse_ado_net
     try:
@@ -82,6 +83,21 @@ def parse_keywords(text: str) -> DependencyAddress:
             if address.port or address.driver.default_port:
                 return address
         raise
+
+
+def split_postgres_keywords(text: str) -> list[Setting]:
+    """Return the settings of a string of libpq, Npgsql or PDO's driver pgsql. The list is empty
+    for a text in another syntax."""
+    if text.startswith("pgsql:"):
+        return _LIBPQ.split(text.replace(";", " "), len("pgsql:"))
+    if not re.match(r"[\w ]+=", text):
+        return []
+    with_blanks = _LIBPQ.split(text)
+    if not _SEMICOLON_SEPARATOR.search(text):
+        return with_blanks
+    # A password of libpq may contain a semicolon, but only the right syntax finds a whole host.
+    host = value_of(with_blanks, "host")
+    return with_blanks if host and ";" not in host else _ADO_NET.split(text)
 
 
 def _parse_libpq(text: str, start: int = 0) -> DependencyAddress:

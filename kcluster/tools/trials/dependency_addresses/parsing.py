@@ -13,6 +13,7 @@ from kcluster.tools.trials.dependency_addresses.address import (
     ENDPOINT,
     HOST,
     LIBPQ,
+    UNKNOWN_DRIVER,
     DependencyAddress,
     no_single_host_error,
     parse_port,
@@ -41,14 +42,17 @@ _PARSERS: Final[dict[re.Pattern[str], Callable[[str], DependencyAddress]]] = {
 """The parser of an address is the first whose pattern matches its beginning."""
 
 
-def parse_address(text: str) -> DependencyAddress:
+def parse_address(text: str, *, is_postgres: bool = False) -> DependencyAddress:
     """Read a URL or a connection string. Raises AddressError unless it is certain which server the
-    program would reach with it."""
+    program would reach with it. With `is_postgres`, the user has said what kind of server it is, so
+    its default port is known."""
     text = text.strip()
     parser = next((parser for pattern, parser in _PARSERS.items() if pattern.match(text)), None)
     if parser is None:
         raise no_single_host_error()
     address = parser(text)
+    if is_postgres and address.driver == UNKNOWN_DRIVER and parser is not _parse_endpoint:
+        address = replace(address, driver=LIBPQ)
     environment.check_hostaddr(address)
     return replace(address, port=address.port or environment.default_port(address))
 

@@ -1,0 +1,120 @@
+"""Finds the other ways on which a program or a command could reach the source, around the relay.
+
+A second address of the source is refused. libpq's own variables are led to the relay instead,
+because users set them for their credentials. An address in a file cannot be seen from here.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Collection, Iterator, Mapping
+from typing import Final
+
+from kcluster.errors import InvalidInput
+from kcluster.tools.trials.dependency_addresses.address import LIBPQ
+from kcluster.tools.trials.dependency_addresses.postgres import (
+    PostgresAddress,
+    read_postgres_address,
+)
+from kcluster.tools.trials.postgres.source import SourceDatabase, database_beside
+
+_URL_IN_TEXT: Final = re.compile(r"""(?:jdbc:)?postgres(?:ql)?(?:\+\w+)?://[^\s"';]*""")
+_QUOTED: Final = re.compile(r"""(?<=")[^"]*(?=")|(?<=')[^']*(?=')""")
+_HOST_VARIABLE: Final = re.compile(r"(?i)(?P<prefix>\w+?)(HOSTNAME|HOST|SERVER)")
+_DATABASE_PREFIX: Final = re.compile(r"(?i)DB|DATABASE|PG|POSTGRES|SQL")
+"""Without such a word or a port, APP_HOST and APP_NAME would be taken for a database."""
+_DESCRIBING_VARIABLES: Final = ("PYTEST_CURRENT_TEST", "SUDO_COMMAND", "npm_lifecycle_script")
+"""These variables only quote what has started kcluster."""
+_WHY: Final = "a connection to it would go around the relay, and change the real database"
+
+
+def check_variables(source: SourceDatabase, led_variables: Collection[str]) -> None:
+    """Raises InvalidInput if a variable names the source, unless it is one of the `led_variables`,
+    which `--postgres` leads to a copy."""
+    for name, value in os.environ.items():
+        if name in led_variables or name in _DESCRIBING_VARIABLES:
+            continue
+        what = f"${name} names {source.title}, too"
+        if _names_source(read_postgres_address(value), source):
+            raise InvalidInput(what, _WHY, f"--postgres {name} as well, or unset {name}")
+        if any(_names_source(address, source) for address in _addresses_in(value)):
+            raise InvalidInput(what, _WHY, f"remove the address from {name}")
+        match = _HOST_VARIABLE.fullmatch(name)
+        if not match or name == "PGHOST" or database_beside(match["prefix"]) != source.name:
+            continue
+        port_name = match["prefix"] + ("PORT" if name.isupper() else "Port")
+        port = os.environ.get(port_name, "")
+        is_database = port or _DATABASE_PREFIX.search(match["prefix"])
+        if value and is_database and _is_server(source, value, port):
+            hint = f"--postgres {name}:{port_name} as well, or unset {name}"
+            raise InvalidInput(what, _WHY, hint)
+
+
+def check_texts(source: SourceDatabase, texts: Mapping[str, Collection[str]]) -> None:
+    """Raises InvalidInput if the address of the source stands in the words of the program or in a
+    command. The keys of `texts` say where the words are from."""
+    for place, words in texts.items():
+        if any(_names_source(address, source) for word in words for address in _addresses_in(word)):
+            raise InvalidInput(
+                f"{place} has the address of {source.title}",
+                _WHY,
+                f"${source.variable} within single quotes, as in sh -c '... ${source.variable}',"
+                " so that each run puts in the address of its copy",
+            )
+
+
+def check_dependency(source: SourceDatabase, variable: str, text: str, prefix: str) -> None:
+    """Raises InvalidInput if the address of a `--dependency` may lead to the source. `prefix` is
+    how the variables of its host and its port both begin."""
+    address = read_postgres_address(text)
+    if address is None or not any(_is_server(source, *pair) for pair in address.endpoints):
+        return
+    if (address.database or database_beside(prefix)) in ("", source.name):
+        raise InvalidInput(
+            f"${variable} of --dependency may lead to {source.title}",
+            "its relay would let the program change the real database",
+            f"--postgres in place of --dependency for {variable}",
+        )
+
+
+def do_defaults_lead_to(source: SourceDatabase) -> bool:
+    """Whether libpq reaches the source's server without an address, so that PGHOST and PGPORT
+    should lead to the relay."""
+    if os.environ.get("PGDATABASE", "") not in ("", source.name):
+        return False
+    if not _is_server(source, os.environ.get("PGHOST", ""), os.environ.get("PGPORT", "")):
+        return False
+    if any(os.environ.get(name) for name in ("PGHOST", "PGPORT", "PGDATABASE")):
+        return True
+    # A new PGPORT would also change the addresses of other databases that have no port.
+    return not any(
+        address.database != source.name and not all(port for _, port in address.endpoints)
+        for value in os.environ.values()
+        for address in _addresses_in(value)
+    )
+
+
+def _addresses_in(text: str) -> Iterator[PostgresAddress]:
+    """Yield the URLs in a text, and the lists of keywords that are the text or quoted in it."""
+    lists = [part for part in (text, *_QUOTED.findall(text)) if re.match(r"[\w :]+=", part)]
+    yield from filter(None, map(read_postgres_address, [*_URL_IN_TEXT.findall(text), *lists]))
+
+
+def _names_source(address: PostgresAddress | None, source: SourceDatabase) -> bool:
+    if address is None:
+        return False
+    name = address.database
+    if address.user and not name:
+        name = os.environ.get("PGDATABASE") or address.user
+    return name == source.name and any(_is_server(source, *pair) for pair in address.endpoints)
+
+
+def _is_server(source: SourceDatabase, host: str, port: str) -> bool:
+    """Whether a driver may reach the source's server with this host and port, which may be empty.
+    Only some drivers take what is missing from PGHOST and PGPORT."""
+    ports = [port.strip()] if port else [str(LIBPQ.default_port), os.environ.get("PGPORT", "")]
+    hosts = [host] if host else ["", os.environ.get("PGHOST", "")]
+    return str(source.port) in ports and any(
+        source.is_served_at(candidate, source.port) for candidate in hosts
+    )
