@@ -304,6 +304,26 @@ def test_a_failed_connection_is_explained(
     assert expected in f"{error.what} {error.why} {error.hint}"
 
 
+@pytest.mark.parametrize("user", ["secure", "narrow"])
+def test_the_line_in_the_hint_for_pg_hba_conf_lets_the_user_connect(
+    server: Server, monkeypatch: pytest.MonkeyPatch, user: str
+) -> None:
+    def load(text: str) -> None:
+        [(file, loaded_at)] = server.run("SELECT current_setting('hba_file'), pg_conf_load_time()")
+        Path(file).write_text(text)
+        server.run("SELECT pg_reload_conf()")
+        query = "SELECT pg_conf_load_time()"
+        wait_until(lambda: server.run(query) != [(loaded_at,)], "the file is loaded", WAIT_S)
+
+    server.run(f"GRANT ann TO {user}")
+    monkeypatch.setenv("DATABASE_URL", server.url(user))
+    try:
+        load(refusal(server).hint.split("`")[1] + HBA)
+        check_works()
+    finally:
+        load(HBA)
+
+
 def test_a_server_that_does_not_run_is_explained(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -339,12 +359,16 @@ def test_the_statements_in_the_hint_give_the_missing_rights(
     check_works()
 
 
-def test_a_user_who_may_not_connect_to_postgres_uses_template1(server: Server) -> None:
+def test_the_user_has_to_connect_to_either_postgres_or_template1(server: Server) -> None:
     try:
         server.run("REVOKE CONNECT ON DATABASE postgres FROM PUBLIC")
         check_works()
+        server.run("REVOKE CONNECT ON DATABASE template1 FROM PUBLIC")
+        server.run(refusal(server).hint.partition(": ")[2])
+        check_works()
     finally:
-        server.run("GRANT CONNECT ON DATABASE postgres TO PUBLIC")
+        server.run("GRANT CONNECT ON DATABASE postgres, template1 TO PUBLIC")
+        server.run("REVOKE ALL ON DATABASE postgres FROM ann")
 
 
 def test_a_session_on_the_database_is_named_and_not_ended(server: Server) -> None:
@@ -361,7 +385,12 @@ def test_a_session_on_the_database_is_named_and_not_ended(server: Server) -> Non
 def test_a_large_database_is_refused(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     [(size_bytes,)] = server.run("SELECT pg_database_size('store')")
     monkeypatch.setattr(source_checks, "SOURCE_BYTES_MAX", size_bytes - 1)
-    assert "too large" in refusal(server).what
+    error = refusal(server)
+    assert "too large" in error.what
+    variables = {"PGHOST": "localhost", "PGPORT": str(server.port), "PGUSER": "shop"}
+    variables["PATH"] = str(Path(installed("psql", "postgresql")).parent)
+    subprocess.run(error.hint.partition("as from ")[2], shell=True, check=True, env=variables)
+    assert server.run("SELECT count(*) FROM orders", database="small") == [(0,)]
     monkeypatch.setattr(source_checks, "SOURCE_BYTES_MAX", size_bytes)
     check_works()
 

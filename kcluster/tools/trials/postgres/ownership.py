@@ -63,6 +63,10 @@ def create_copy(
         mark_of(name),
         allows_connections,
     )
+    if connection.info.server_version >= 150000:
+        # Older servers always copy the files. Ten copies of 19 MiB at once took 0.8 s in this way,
+        # and 1.2 to 2.1 s with the default WAL_LOG, after which the next drop took 1 s longer.
+        statement += sql.SQL(" STRATEGY FILE_COPY")
     connection.execute(statement)
 
 
