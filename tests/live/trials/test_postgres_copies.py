@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import random
 import re
 import signal
 import subprocess
@@ -12,6 +11,7 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -426,15 +426,14 @@ def test_only_the_copies_of_a_killed_command_are_dropped(server: Server) -> None
     assert "store" in server.databases()
 
 
-def test_a_kill_at_any_moment_leaves_nothing_after_the_next_start(server: Server) -> None:
+def test_a_kill_during_a_statement_leaves_nothing_after_the_next_start(server: Server) -> None:
     before = server.snapshot()
-    moments = random.Random(1)
-    for _ in range(6):
+    for statement in ("CREATE", "DROP", "CREATE", "CREATE"):
+        query = f"SELECT 1 FROM pg_stat_activity WHERE state = 'active' AND query ^@ '{statement}'"
         with holding() as command:
-            command.stdin.write("\n" * 50)
+            command.stdin.write("\n" * 500)
             command.stdin.flush()
-            command.stdout.readline()
-            time.sleep(moments.uniform(0, 0.3))  # The pause chooses the moment of the kill.
+            wait_until(partial(server.run, query), f"the server runs {statement}", WAIT_S)
         assert server.copies()
     server.await_no_commands()
     check_works()
