@@ -1,0 +1,667 @@
+"""Reads what a run has changed in its copy of a PostgreSQL database.
+
+The run's copy and the initial copy begin with the same files. A read narrows the difference down in
+four steps, and each step looks only at what has changed since the last read:
+
+1. The server sums a hash of the version of each row. That sum is the stamp of a heap.
+2. For a heap with another stamp, the server gives the stamp of each page.
+3. For the pages that differ between the copies, each copy gives a digest of the values of each row.
+4. The rows whose digests do not cancel out are fetched.
+
+Only digests decide what the difference is, so it does not matter why a row has a new version. No
+step depends on the order in which transactions commit.
+
+The pages that comments name are those of https://www.postgresql.org/docs/current/.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple, TypeVar
+
+import psycopg
+from psycopg import errors
+
+from kcluster.errors import Unhealthy
+from kcluster.tools.trials.checker.results import ResultRecord, Results
+from kcluster.tools.trials.checker.tables import Table
+from kcluster.tools.trials.postgres.catalog import (
+    VERSION_HASH,
+    Catalog,
+    Column,
+    Heap,
+    Relation,
+    Sequence,
+    Transaction,
+    quote_name,
+    quote_text,
+    read_catalog,
+    read_next_values,
+    read_union,
+)
+
+BYTES_MAX: Final = 64 << 20
+"""The limit for the changed rows of all tables together, as text. The digests have it too."""
+ROW_BYTES: Final = 256
+"""Each changed row counts with this many bytes besides its text."""
+CHUNK_PAGES: Final = 128
+"""One query reads at most this many pages, so that the initial copy is borrowed only briefly."""
+SETUP_TIMEOUT_S: Final = 60.0
+"""The time limit for making a reader, and for `skip_ids`."""
+RETRY_PAUSE_S: Final = 0.02
+
+_ENTRY_BYTES: Final = 18
+"""A page has an entry for each row: 2 bytes for its line, and then its digest. A digest has 12
+bytes of a hash of the row's text, and 4 bytes for the length of that text."""
+
+_CONFLICTS: Final = (
+    errors.LockNotAvailable,
+    errors.DeadlockDetected,
+    errors.QueryCanceled,
+    errors.UndefinedTable,
+    errors.UndefinedColumn,
+    errors.InvalidSchemaName,
+    errors.ObjectNotInPrerequisiteState,
+)
+"""A migration or the deadline causes these errors. The reader tries again until the deadline."""
+
+_TIMEOUT_HINT: Final = "a database with fewer rows, or a smaller --jobs"
+_SIZE_HINT: Final = "fewer records in the input, or run the migrations before the test"
+_ROLE_HINT: Final = "a role with SELECT on each table, and with BYPASSRLS if a table has policies"
+
+_T = TypeVar("_T")
+_File = tuple[int, int]
+_Begin = Callable[[], AbstractContextManager[Transaction]]
+
+
+class _Scan(NamedTuple):
+    size_bytes: int
+    stamp: int | None
+    """The stamp is None if the heap has no rows."""
+
+
+class _Page(NamedTuple):
+    stamp: int
+    rows: int
+    last_line: int
+
+
+@dataclass(frozen=True, slots=True)
+class _Filling:
+    """A migration has given the initial rows these values in a column that it has added."""
+
+    text: str | None
+    xids: frozenset[str]
+    """A row that one of these transactions has written counts as if it had `text`, because a
+    migration may give each row a value of its own."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Layout:
+    """The expressions with which one copy gives the values of a table's rows."""
+
+    compared: tuple[str, ...]
+    shown: tuple[str, ...]
+
+
+@dataclass(slots=True)
+class _Side:
+    """The pages of a table in one copy that the other copy does not have."""
+
+    layout: _Layout
+    sign: int
+    entries: dict[tuple[_File, int], tuple[_Page, bytes]] = field(default_factory=dict)
+
+
+class _Difference:
+    """The difference between the rows that one table has in the two copies.
+
+    A query may fail at any time. The state stays right then, because a page enters or leaves a side
+    together with its part of the balance."""
+
+    def __init__(self, form: object, current: _Layout, initial: _Layout) -> None:
+        self.form = form
+        """The digests and the parsed rows are valid as long as the table has this form."""
+        self.records: list[ResultRecord] | None = None
+        """The rows of the difference, or None if they have to be fetched."""
+        self._current = _Side(current, sign=1)
+        self._initial = _Side(initial, sign=-1)
+        self._stamps: dict[_File, int | None] | None = None
+        self._balance: dict[bytes, int] = {}
+        """The run's copy has this many more rows with each digest. No count is 0."""
+        self._parsed: dict[bytes, tuple[ResultRecord, dict[str, object]]] = {}
+        self._numbers: dict[str, list[object]] = {}
+
+    @property
+    def digest_bytes(self) -> int:
+        sides = (self._current, self._initial)
+        return sum(len(entries) for side in sides for _, entries in side.entries.values())
+
+    @property
+    def row_bytes(self) -> int:
+        return sum(
+            abs(count) * (ROW_BYTES + int.from_bytes(digest[-4:]))
+            for digest, count in self._balance.items()
+        )
+
+    def compare(self, current: _Copy, initial: _Copy, *, bytes_max: int) -> bool:
+        """Bring the digests up to date. Return False if they would need more than `bytes_max`."""
+        if current.stamps == self._stamps:
+            return True
+        self._stamps = None
+        self.records = None
+        files = current.stamps.keys() | initial.stamps.keys()
+        files = {file for file in files if current.stamps.get(file) != initial.stamps.get(file)}
+        current_pages = current.pages(files)
+        initial_pages = initial.pages(files)
+        sides = [
+            (self._current, current, dict(current_pages.items() - initial_pages.items())),
+            (self._initial, initial, dict(initial_pages.items() - current_pages.items())),
+        ]
+        rows = sum(page.rows for *_, pages in sides for page in pages.values())
+        if rows * _ENTRY_BYTES > bytes_max:
+            return False
+        chunks = []
+        for side, copy, pages in sides:
+            for place, (page, entries) in list(side.entries.items()):
+                if pages.get(place) != page:
+                    del side.entries[place]
+                    self._count(entries, -side.sign)
+            lacking: dict[_File, list[tuple[int, _Page]]] = {}
+            for file, number in sorted(pages.keys() - side.entries.keys()):
+                lacking.setdefault(file, []).append((number, pages[file, number]))
+            for file, numbered in lacking.items():
+                for start in range(0, len(numbered), CHUNK_PAGES):
+                    chunk = dict(numbered[start : start + CHUNK_PAGES])
+                    chunks.append((start, side, copy, file, chunk))
+        # The copies take turns, so that most rows of a rewritten table cancel out early.
+        for _, side, copy, file, chunk in sorted(chunks, key=lambda chunk: chunk[0]):
+            for number, entries in copy.entries(file, chunk, side.layout):
+                side.entries[file, number] = chunk[number], entries
+                self._count(entries, side.sign)
+        self._stamps = current.stamps
+        return True
+
+    def fetch(self, relation: Relation, current: _Copy, initial: _Copy) -> list[ResultRecord]:
+        """Return the rows of the difference. Only those that are not yet parsed are fetched."""
+        if self.records is not None:
+            return self.records
+        self._parsed = {
+            digest: (record, row)
+            for digest, (record, row) in self._parsed.items()
+            if digest in self._balance and record.is_removed == (self._balance[digest] < 0)
+        }
+        for side, copy in ((self._current, current), (self._initial, initial)):
+            for file, digests in self._locate(side).items():
+                for ctid, *texts in copy.rows(file, list(digests), side.layout):
+                    parsed = _parse_row(relation, texts, is_removed=side is self._initial)
+                    self._parsed[digests[str(ctid)]] = parsed
+        # Two texts may have the same value, as 1.0 and 1.00 have.
+        counts: Counter[str] = Counter()
+        by_value = {}
+        for digest, count in self._balance.items():
+            record, row = self._parsed[digest]
+            counts[str(record.value)] += count
+            by_value[record.value, record.is_removed] = record, row
+        rows = [
+            by_value[value, count < 0]
+            for value, count in sorted(counts.items())
+            for _ in range(abs(count))
+        ]
+        self._numbers = {}
+        for column in relation.columns:
+            if column.sequence_oid:
+                old = {repr(row[column.name]) for record, row in rows if record.is_removed}
+                values = (row[column.name] for _, row in rows)
+                self._numbers[column.name] = [value for value in values if repr(value) not in old]
+        self.records = [record for record, _ in rows]
+        return self.records
+
+    def new_numbers(self, column: Column) -> list[object]:
+        """Return the values of a column with a sequence, except those of updated initial rows."""
+        return self._numbers.get(column.name, [])
+
+    def _count(self, entries: bytes, sign: int) -> None:
+        for start in range(0, len(entries), _ENTRY_BYTES):
+            digest = entries[start + 2 : start + _ENTRY_BYTES]
+            if count := self._balance.pop(digest, 0) + sign:
+                self._balance[digest] = count
+
+    def _locate(self, side: _Side) -> dict[_File, dict[str, bytes]]:
+        """Return the ctid of one row for each digest that this side has to deliver."""
+        lacking = {digest for digest, count in self._balance.items() if count * side.sign > 0}
+        lacking -= self._parsed.keys()
+        found: dict[_File, dict[str, bytes]] = {}
+        for (file, number), (_, entries) in reversed(side.entries.items()):
+            if not lacking:
+                break
+            for start in range(0, len(entries), _ENTRY_BYTES):
+                digest = entries[start + 2 : start + _ENTRY_BYTES]
+                if digest in lacking:
+                    lacking.remove(digest)
+                    line = int.from_bytes(entries[start : start + 2])
+                    found.setdefault(file, {})[f"({number},{line})"] = digest
+        return found
+
+
+class _Copy:
+    """The queries for the rows that one table has in one copy."""
+
+    def __init__(
+        self,
+        *,
+        begin: _Begin,
+        heaps: list[Heap],
+        scans: dict[_File, _Scan],
+        known_pages: dict[_File, tuple[int | None, dict[tuple[_File, int], _Page]]],
+    ) -> None:
+        self._begin = begin
+        self._names = {heap.file: heap.sql_name for heap in heaps}
+        self._known_pages = known_pages
+        self.stamps = {heap.file: scans[heap.file].stamp for heap in heaps}
+
+    def pages(self, files: set[_File]) -> dict[tuple[_File, int], _Page]:
+        pages: dict[tuple[_File, int], _Page] = {}
+        for file in files:
+            stamp = self.stamps.get(file)
+            if stamp is None:
+                continue
+            if file not in self._known_pages or self._known_pages[file][0] != stamp:
+                self._known_pages[file] = stamp, self._read_pages(file)
+            pages |= self._known_pages[file][1]
+        return pages
+
+    def entries(self, file: _File, pages: dict[int, _Page], layout: _Layout) -> list[Any]:
+        """Return the number and the entries of each of these pages."""
+        lines = [page.last_line for page in pages.values()]
+        # PostgreSQL 13 cannot scan a range of ctids (release-14.html), so each ctid is named.
+        ctids = (
+            "SELECT format('(%s,%s)', page, generate_series(1, last_line))::tid"
+            f" FROM unnest(ARRAY{list(pages)}, ARRAY{lines}) AS pages(page, last_line)"
+        )
+        # OFFSET 0 makes the server compute the text only once.
+        rows = self._query(
+            "SELECT substr(place, 1, 4), string_agg("
+            "substr(place, 5) || substr(sha256(content), 1, 12) || int4send(length(content)), '')"
+            f" FROM (SELECT tidsend(ctid), textsend(ROW({', '.join(layout.compared)})::text)"
+            f" FROM ONLY {self._names[file]} WHERE ctid = ANY (ARRAY({ctids})) OFFSET 0)"
+            " AS versions(place, content) GROUP BY 1"
+        )
+        return [(int.from_bytes(number), entries) for number, entries in rows]
+
+    def rows(self, file: _File, ctids: list[str], layout: _Layout) -> list[list[str | None]]:
+        """Return the ctid and the texts of each of these rows."""
+        array = '{"' + '","'.join(ctids) + '"}'
+        with self._begin() as transaction:
+            # The subquery hides the number of ctids, at which the planner would scan the heap.
+            return transaction.texts(
+                f"SELECT {', '.join(('ctid', *layout.shown))} FROM ONLY {self._names[file]}"
+                f" WHERE ctid = ANY (ARRAY(SELECT unnest('{array}'::tid[])))"
+            )
+
+    def _read_pages(self, file: _File) -> dict[tuple[_File, int], _Page]:
+        """The binary form of a ctid has 4 bytes for the page, and 2 for the line."""
+        rows = self._query(
+            f"SELECT tidsend(max(ctid)), sum({VERSION_HASH}), count(*)"
+            f" FROM ONLY {self._names[file]} GROUP BY substr(tidsend(ctid), 1, 4)"
+        )
+        return {
+            (file, int.from_bytes(last[:4])): _Page(int(stamp), count, int.from_bytes(last[4:]))
+            for last, stamp, count in rows
+        }
+
+    def _query(self, query: str) -> list[tuple[Any, ...]]:
+        with self._begin() as transaction:
+            return transaction.rows(query)
+
+
+class TableReader:
+    """Reads the changes in one run's copy. Several threads may use a reader.
+
+    A reader has to be made before anything writes to the copy, because it takes the initial catalog
+    and stamps from there. Making it raises Unhealthy for the same reasons as `read`.
+
+    `connect` returns a new autocommit connection to the run's copy, and `initial` lends one to the
+    copy that stays unchanged. `prefix` goes before the name of each table."""
+
+    def __init__(
+        self,
+        *,
+        connect: Callable[[], psycopg.Connection[Any]],
+        initial: Callable[[], AbstractContextManager[psycopg.Connection[Any]]],
+        prefix: str = "",
+    ) -> None:
+        self.tables: dict[str, Table] = {}
+        """The tables that the last `read` has returned, by the name of their output."""
+        self._connect = connect
+        self._borrow_initial = initial
+        self._prefix = prefix
+        self._lock = threading.Lock()
+        self._connection: psycopg.Connection[Any] | None = None
+        self._deadline = 0.0
+        self._differences: dict[int, _Difference] = {}
+        """Each table that the run has written has an entry, by its oid."""
+        self._fillings: dict[tuple[int, int], _Filling] = {}
+        self._current_pages: dict[_File, Any] = {}
+        self._initial_pages: dict[_File, Any] = {}
+        self._skipped: dict[int, list[range]] = {}
+        """`skip_ids` has taken these values from each sequence."""
+        try:
+            with self._exclusively(SETUP_TIMEOUT_S):
+                self._transact(self._read_initial_state)
+        except BaseException:
+            self.close()
+            raise
+
+    def read(self, timeout_s: float) -> Results:
+        """Return the difference to the initial copy for each table that the run has written, from
+        one snapshot. Raises Unhealthy if that is not possible within `timeout_s`."""
+        with self._exclusively(timeout_s):
+            return self._transact(self._read)
+
+    def skip_ids(self, count: int) -> None:
+        """Take `count` values from each sequence. A sequence is left alone if the role may not use
+        it, or if it would have fewer than `count` values left. Raises Unhealthy."""
+        with self._exclusively(SETUP_TIMEOUT_S):
+            for oid in self._transact(self._refresh_catalog).sequences:
+                self._transact(functools.partial(self._skip, oid=oid, count=count), may_write=True)
+
+    def close(self) -> None:
+        with self._lock:
+            if self._connection:
+                self._connection.close()
+            self._connection = None
+
+    @contextlib.contextmanager
+    def _exclusively(self, timeout_s: float) -> Iterator[None]:
+        deadline = time.monotonic() + timeout_s
+        if not self._lock.acquire(timeout=min(max(timeout_s, 0), threading.TIMEOUT_MAX)):
+            raise _unreadable("another read of them has not ended in time", _TIMEOUT_HINT)
+        try:
+            self._deadline = deadline
+            yield
+        finally:
+            self._lock.release()
+
+    def _transact(self, work: Callable[[Transaction], _T], *, may_write: bool = False) -> _T:
+        """Call `work` in a transaction on the run's copy, and again after each conflict."""
+        has_reconnected = False
+        was_locked = False
+        while True:
+            try:
+                if self._connection is None or self._connection.closed:
+                    self._connection = self._connect()
+                    if self._connection.info.server_version >= 140000:
+                        self._connection.execute("SET idle_session_timeout TO 0")
+                begin = Transaction.begin(self._connection, self._deadline, may_write=may_write)
+                with begin as transaction:
+                    return work(transaction)
+            except _CONFLICTS as error:
+                was_locked |= isinstance(error, errors.LockNotAvailable)
+                if time.monotonic() + RETRY_PAUSE_S < self._deadline:
+                    time.sleep(RETRY_PAUSE_S)
+                elif was_locked:
+                    why = "the program holds an exclusive lock, as ALTER TABLE and TRUNCATE do"
+                    hint = "commit such a statement in a transaction of its own"
+                    raise _unreadable(why, hint) from error
+                else:
+                    why = f"the read has not ended in time: {_first_line(error)}"
+                    raise _unreadable(why, _TIMEOUT_HINT) from error
+            except psycopg.Error as error:
+                if self._connection and self._connection.closed and not has_reconnected:
+                    has_reconnected = True
+                    continue
+                is_denied = isinstance(error, errors.InsufficientPrivilege)
+                hint = _ROLE_HINT if is_denied else "read the log of the PostgreSQL server"
+                raise _unreadable(_first_line(error), hint) from error
+
+    def _read_initial_state(self, transaction: Transaction) -> None:
+        self._catalog = read_catalog(transaction, self._prefix, None)
+        self._initial_catalog = self._catalog
+        self._initial_scans = _scan(transaction, self._catalog, None)
+        self._initial_values = read_next_values(transaction, self._catalog.sequences.values())
+
+    def _refresh_catalog(self, transaction: Transaction) -> Catalog:
+        self._catalog = read_catalog(transaction, self._prefix, self._catalog)
+        return self._catalog
+
+    @contextlib.contextmanager
+    def _begin_initial(self) -> Iterator[Transaction]:
+        with self._borrow_initial() as connection:  # noqa: SIM117
+            with Transaction.begin(connection, self._deadline) as transaction:
+                yield transaction
+
+    def _read(self, transaction: Transaction) -> Results:
+        catalog = self._refresh_catalog(transaction)
+        scans = _scan(transaction, catalog, self._initial_scans)
+        for oid in self._differences.keys() - catalog.relations.keys():
+            del self._differences[oid]
+        for file in self._current_pages.keys() - scans.keys():
+            del self._current_pages[file]
+        # A table keeps its oid when it is renamed, and its name when it is made anew.
+        initial_relations = self._initial_catalog.relations
+        dropped = {r.name: r for r in initial_relations.values() if r.oid not in catalog.relations}
+        written = []
+        digest_bytes = 0
+        for relation in sorted(catalog.relations.values(), key=lambda relation: relation.name):
+            origin = initial_relations.get(relation.oid) or dropped.get(relation.name)
+            if not self._is_written(relation, origin, scans):
+                continue
+            current = _Copy(
+                begin=lambda: contextlib.nullcontext(transaction),
+                heaps=relation.heaps,
+                scans=scans,
+                known_pages=self._current_pages,
+            )
+            initial = _Copy(
+                begin=self._begin_initial,
+                heaps=origin.heaps if origin else [],
+                scans=self._initial_scans,
+                known_pages=self._initial_pages,
+            )
+            difference = self._difference_of(relation, origin)
+            if not difference.compare(current, initial, bytes_max=BYTES_MAX - digest_bytes):
+                what = f"the program has written too many rows of {relation.name} to compare them"
+                why = f"their digests are larger than {BYTES_MAX >> 20} MiB"
+                raise Unhealthy(what, why, _SIZE_HINT)
+            digest_bytes += difference.digest_bytes
+            written.append((relation, difference, current, initial))
+        sizes = {relation.name: difference.row_bytes for relation, difference, *_ in written}
+        if sum(sizes.values()) > BYTES_MAX:
+            what = f"the rows that the program has changed are larger than {BYTES_MAX >> 20} MiB"
+            why = f"the largest part is in {max(sizes, key=sizes.__getitem__)}"
+            raise Unhealthy(what, why, _SIZE_HINT)
+
+        oids = {column.sequence_oid for relation, *_ in written for column in relation.columns}
+        sequences = [sequence for sequence in catalog.sequences.values() if sequence.oid in oids]
+        next_values = read_next_values(transaction, sequences)
+        results: Results = {}
+        tables: dict[str, Table] = {}
+        for relation, difference, current, initial in written:
+            records = difference.fetch(relation, current, initial)
+            generated = [
+                column.name
+                for column in relation.columns
+                if column.sequence_oid in next_values
+                and self._has_given(
+                    catalog.sequences[column.sequence_oid],
+                    next_value=next_values[column.sequence_oid],
+                    values=difference.new_numbers(column),
+                )
+            ]
+            table = Table(
+                name=relation.name,
+                keys=relation.keys,
+                foreign_keys=relation.foreign_keys,
+                generated=generated,
+            )
+            tables[table.output] = table
+            results[table.output] = list(records)
+        self.tables = tables
+        return results
+
+    def _is_written(
+        self, relation: Relation, origin: Relation | None, scans: dict[_File, _Scan]
+    ) -> bool:
+        """A heap that has only shrunk is not written, because a vacuum does that."""
+        if relation.oid in self._differences:
+            return True
+        now = {heap.file: scans[heap.file] for heap in relation.heaps}
+        before = {h.file: self._initial_scans[h.file] for h in (origin.heaps if origin else [])}
+        empty = _Scan(0, None)
+        return any(
+            now.get(file, empty).stamp != before.get(file, empty).stamp
+            or now.get(file, empty).size_bytes > before.get(file, empty).size_bytes
+            for file in now | before
+        )
+
+    def _difference_of(self, relation: Relation, origin: Relation | None) -> _Difference:
+        """Return the difference of a table, which begins anew if its columns have changed. Both
+        copies give their rows with the columns that the table has now."""
+        origin_columns = origin.columns if origin else []
+        if origin and origin.oid == relation.oid:
+            old_names = {column.number: column.name for column in origin_columns}
+        else:
+            names = {column.name for column in origin_columns}
+            old_names = {c.number: c.name for c in relation.columns if c.name in names}
+        compared = []
+        initial_compared = []
+        initial_shown = []
+        for column in relation.columns:
+            name = quote_name(column.name)
+            if origin is None or column.number in old_names:
+                initial_shown.append(quote_name(old_names.get(column.number, column.name)))
+                initial_compared.append(initial_shown[-1])
+                compared.append(name)
+                continue
+            filling = self._filling_of(relation, origin, column)
+            initial_shown.append(f"{quote_text(filling.text)}::text")
+            if not column.is_computed:
+                initial_compared.append(initial_shown[-1])
+                compared.append(
+                    f"CASE WHEN xmin = ANY ('{{{','.join(sorted(filling.xids))}}}'::xid[])"
+                    f" THEN {initial_shown[-1]}"
+                    f" WHEN num_nulls({name}) = 0 THEN format('%s', {name}) END"
+                )
+        shown = tuple(quote_name(column.name) for column in relation.columns)
+        current = _Layout(compared=tuple(compared), shown=shown)
+        initial = _Layout(compared=tuple(initial_compared), shown=tuple(initial_shown))
+        types = [(c.number, c.type_oid, c.is_array, c.sequence_oid) for c in relation.columns]
+        form = (relation.name, origin and origin.oid, types, current, initial)
+        if relation.oid not in self._differences or self._differences[relation.oid].form != form:
+            self._differences[relation.oid] = _Difference(form, current, initial)
+        return self._differences[relation.oid]
+
+    def _filling_of(self, relation: Relation, origin: Relation, column: Column) -> _Filling:
+        """The first filling is kept, because a rewrite removes the value from the catalog, and
+        because a later ALTER TABLE must not hide what the program has written before it."""
+        xids = {column.xmin}
+        is_rewritten = not {h.file for h in origin.heaps} & {h.file for h in relation.heaps}
+        if is_rewritten and column.is_filled and column.missing_text is None:
+            xids = {other.xmin for other in relation.columns}
+        filling = _Filling(column.missing_text, frozenset(xids))
+        return self._fillings.setdefault((relation.oid, column.number), filling)
+
+    def _has_given(self, sequence: Sequence, *, next_value: int, values: list[object]) -> bool:
+        """Whether the program has advanced the sequence, and may have got all these values so."""
+        first = self._initial_values.get(sequence.oid, sequence.start)
+        given = range(first, next_value, sequence.increment)
+        skipped = self._skipped.get(sequence.oid, [])
+        if not given[sum(map(len, skipped)) :]:
+            return False
+        return all(
+            isinstance(value, int) and value in given and not any(value in s for s in skipped)
+            for value in values
+        )
+
+    def _skip(self, transaction: Transaction, *, oid: int, count: int) -> None:
+        sequence = self._refresh_catalog(transaction).sequences.get(oid)
+        if sequence is None or not sequence.may_use:
+            return
+        step = sequence.increment
+        left = (sequence.end - read_next_values(transaction, [sequence])[oid]) // step + 1
+        if left < 2 * count + sequence.cache - 1:
+            return
+        # The program may take values in between, so the server returns each unbroken range.
+        rows = transaction.rows(
+            "SELECT min(value), max(value) FROM ("
+            f"SELECT nextval({oid}), number FROM generate_series(1, {count}) AS number"
+            f") AS taken(value, number) GROUP BY value - number::numeric * {step}"
+        )
+        ranges = [range(low, high + 1, abs(step)) for low, high in rows]
+        self._skipped.setdefault(oid, []).extend(ranges)
+
+
+def _scan(
+    transaction: Transaction, catalog: Catalog, initial: dict[_File, _Scan] | None
+) -> dict[_File, _Scan]:
+    """Return the size and the stamp of each heap, and lock those that are not empty.
+
+    After TRUNCATE or a rewrite, a table seems empty in an older snapshot (mvcc-caveats.html). Such
+    a table has another file than the snapshot's catalog says, and that is raised as a conflict."""
+    if catalog.foreign_tables:
+        what = f"{catalog.foreign_tables[0]} is a foreign table"
+        why = "its rows lie outside the copy of the database, so all runs would share them"
+        raise Unhealthy(what, why, "a database with a plain table in its place")
+    heaps = {h.oid: h for relation in catalog.relations.values() for h in relation.heaps}
+    sizes = transaction.rows(
+        "SELECT oid, pg_relation_size(oid), pg_relation_filenode(oid)"
+        f" FROM unnest('{{{','.join(map(str, heaps))}}}'::oid[]) AS oid"
+    )
+    scans: dict[_File, _Scan] = {}
+    queries = []
+    for oid, size_bytes, filenode in sizes:
+        heap = heaps[oid]
+        _check_file(heap, filenode)
+        scans[heap.file] = _Scan(size_bytes, None)
+        if size_bytes and heap.is_readable:
+            queries.append(
+                f"SELECT {oid}, pg_relation_filenode({quote_text(heap.sql_name)}),"
+                f" sum({VERSION_HASH}) FROM ONLY {heap.sql_name}"
+            )
+        elif size_bytes:
+            is_unchanged = initial is None or initial.get(heap.file) == scans[heap.file]
+            if not (heap.is_of_extension and is_unchanged):
+                what = f"kcluster cannot read all rows of {heap.sql_name}"
+                why = "the role lacks SELECT on it, or row-level security applies to the role"
+                raise Unhealthy(what, why, _ROLE_HINT)
+    for oid, filenode, stamp in read_union(transaction, queries, prepare=True):
+        heap = heaps[oid]
+        _check_file(heap, filenode)
+        scans[heap.file] = scans[heap.file]._replace(stamp=None if stamp is None else int(stamp))
+    return scans
+
+
+def _check_file(heap: Heap, filenode: int | None) -> None:
+    if filenode != heap.filenode:
+        raise errors.UndefinedTable(f"{heap.sql_name} was replaced during the read")
+
+
+def _parse_row(
+    relation: Relation, texts: list[str | None], *, is_removed: bool
+) -> tuple[ResultRecord, dict[str, object]]:
+    pairs = list(zip(relation.columns, texts, strict=True))
+    row = {column.name: column.parse(text) for column, text in pairs}
+    try:
+        record = ResultRecord.from_row(relation.name, row, is_removed=is_removed)
+        str(record.value).encode()
+    except (RecursionError, UnicodeError):  # JSON is nested deeply, or has half a surrogate pair.
+        # `from_row` would parse a text that begins with a brace again.
+        row = {column.name: repr(text) for column, text in pairs}
+        record = ResultRecord.from_row(relation.name, row, is_removed=is_removed)
+    return record, row
+
+
+def _unreadable(why: str, hint: str) -> Unhealthy:
+    return Unhealthy("kcluster cannot read the tables of the database", why, hint)
+
+
+def _first_line(error: psycopg.Error) -> str:
+    return str(error).partition("\n")[0]
