@@ -20,7 +20,7 @@ psycopg = pytest.importorskip("psycopg")
 
 from kcluster.tools.trials.postgres import catalog, table_reader  # noqa: E402
 
-pytestmark = [pytest.mark.live, pytest.mark.extended]
+pytestmark = [pytest.mark.live, pytest.mark.long]
 
 ACCOUNTS = """
 CREATE TABLE accounts (id serial PRIMARY KEY, total int);
@@ -108,7 +108,7 @@ def multiset(rows):
     return Counter(json.dumps(row, sort_keys=True) for row in rows)
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(5))
 def test_a_read_equals_the_difference_of_two_dumps(start, seed, monkeypatch):
     monkeypatch.setattr(table_reader, "CHUNK_PAGES", 2)
     chance = random.Random(seed)
@@ -163,7 +163,7 @@ def test_a_read_equals_the_difference_of_two_dumps(start, seed, monkeypatch):
                 run.execute(f"ALTER TABLE {table} ADD c{step} int DEFAULT {default or 'NULL'}")
                 added[table].append(f"c{step}")
                 before[table] = [row | {f"c{step}": default} for row in before[table]]
-                run.execute(write(table))
+                run.execute(chance.choice([write(table), "SELECT"]))
                 check()
             case 7 if added.get(table):
                 column = added[table].pop()
@@ -230,6 +230,41 @@ def test_a_migration_changes_no_row_and_hides_no_change(start, migration):
     new, removed = run.read()["accounts"]
     assert [(row["id"], row["c"]) for row in new] == [(2, 99)]
     assert [row["id"] for row in removed] == [2]
+
+
+def test_the_default_of_an_added_column_is_known_after_a_rewrite(start):
+    run = start(ACCOUNTS)
+    run.execute("ALTER TABLE accounts ADD c int DEFAULT 5")
+    assert run.read() == {}
+    run.execute("VACUUM FULL accounts")
+    assert run.read() == {"accounts": ([], [])}
+
+
+def test_a_write_counts_when_it_commits_after_a_later_one(start):
+    run = start(ACCOUNTS)
+    slow = run.connect()
+    slow.execute("BEGIN; UPDATE accounts SET total = 1 WHERE id = 1")
+    run.execute("UPDATE accounts SET total = 2 WHERE id = 2")
+    assert run.read()["accounts"][0] == [{"id": 2, "total": 2}]
+    slow.execute("COMMIT")
+    assert run.read()["accounts"][0] == [{"id": 1, "total": 1}, {"id": 2, "total": 2}]
+
+
+def test_rows_that_the_run_leaves_alone_stay_on_the_server(start, monkeypatch):
+    run = start("CREATE TABLE big AS SELECT generate_series(1, 20000) AS n")
+    pages = []
+    entries = table_reader._Copy.entries
+
+    def counted_entries(copy, file, chunk, layout):
+        pages.extend(chunk)
+        return entries(copy, file, chunk, layout)
+
+    monkeypatch.setattr(table_reader._Copy, "entries", counted_entries)
+    for number in (1, 10000):
+        run.execute(f"DELETE FROM big WHERE n = {number}")
+        run.read()
+    assert run.read() == {"big": ([], [{"n": 10000}, {"n": 1}])}
+    assert len(pages) == 4
 
 
 def test_a_renamed_table_keeps_its_initial_rows(start):

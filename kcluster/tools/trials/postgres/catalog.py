@@ -40,6 +40,7 @@ version with another `xmin` (ddl-system-columns.html), and freezing keeps `xmin`
 (routine-vacuuming.html). The difference of two ages is the cheapest way to get `xmin` as a number.
 The ids that are older than all others have the largest integer as their age."""
 
+_IDLE: Final = psycopg.pq.TransactionStatus.IDLE
 _SETTINGS: Final = {
     "search_path": "pg_catalog, pg_temp",
     "client_encoding": "UTF8",
@@ -74,7 +75,7 @@ _CATALOG_STAMP: Final = "SELECT " + ", ".join(
     )
 )
 
-# A row of pg_class is read in the snapshot, but pg_partition_root() would not be.
+# A partition's parent comes from pg_inherits, because pg_partition_root() ignores the snapshot.
 _RELATIONS: Final = """
 SELECT c.oid, c.relkind, c.relfilenode, n.nspname, c.relname,
     format('%I.%I', n.nspname, c.relname),
@@ -168,8 +169,11 @@ class Transaction:
             yield transaction
         finally:
             # COMMIT also ends a failed transaction. At ROLLBACK, psycopg forgets what is prepared.
-            if not connection.closed:
-                connection.execute("COMMIT", prepare=False)
+            # The time limit may cancel the first COMMIT, and ends with the failed transaction.
+            for _ in range(2):
+                if not connection.closed and connection.info.transaction_status != _IDLE:
+                    with contextlib.suppress(psycopg.errors.QueryCanceled):
+                        connection.execute("COMMIT", prepare=False)
 
     def rows(self, query: str, *, prepare: bool = False) -> list[tuple[Any, ...]]:
         return self._execute(query, prepare=prepare).fetchall()
@@ -273,6 +277,8 @@ class Catalog:
     relations: dict[int, Relation]
     sequences: dict[int, Sequence]
     foreign_tables: list[str]
+    next_xid: int
+    """Each transaction that begins later has at least this id (functions-info.html)."""
 
 
 def read_catalog(transaction: Transaction, prefix: str, last: Catalog | None) -> Catalog:
@@ -333,8 +339,10 @@ def read_catalog(transaction: Transaction, prefix: str, last: Catalog | None) ->
             )
             relations[oid].foreign_keys.append(foreign_key)
     sequences = [Sequence(*row) for row in transaction.rows(_SEQUENCES)]
+    [(next_xid,)] = transaction.rows("SELECT pg_snapshot_xmax(pg_current_snapshot())::text")
     return Catalog(
         stamp=stamp,
+        next_xid=int(next_xid) % 2**32,
         relations=relations,
         sequences={s.oid: s for s in sequences if s.may_select or s.may_use},
         foreign_tables=foreign_tables,

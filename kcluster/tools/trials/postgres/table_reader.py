@@ -3,8 +3,9 @@
 The run's copy and the initial copy begin with the same files. A read narrows the difference down in
 four steps, and each step looks only at what has changed since the last read:
 
-1. The server sums a hash of the version of each row. That sum is the stamp of a heap.
-2. For a heap with another stamp, the server gives the stamp of each page.
+1. The server counts the rows of each heap, and adds a hash of the version of each row that the run
+   has written. That sum is the heap's stamp. Older rows can only disappear, so a count will do.
+2. For a heap with another stamp, the server sums the hashes of all rows on each page.
 3. For the pages that differ between the copies, each copy gives a digest of the values of each row.
 4. The rows whose digests do not cancel out are fetched.
 
@@ -91,6 +92,12 @@ class _Page(NamedTuple):
     stamp: int
     rows: int
     last_line: int
+
+
+_Pages = dict[tuple[_File, int], _Page]
+"""The pages that have rows, by their file and their number."""
+_KnownPages = dict[_File, tuple[int, _Pages]]
+"""The stamp that each heap had when its pages were read, and these pages."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -260,15 +267,15 @@ class _Copy:
         begin: _Begin,
         heaps: list[Heap],
         scans: dict[_File, _Scan],
-        known_pages: dict[_File, tuple[int | None, dict[tuple[_File, int], _Page]]],
+        known_pages: _KnownPages,
     ) -> None:
         self._begin = begin
         self._names = {heap.file: heap.sql_name for heap in heaps}
         self._known_pages = known_pages
         self.stamps = {heap.file: scans[heap.file].stamp for heap in heaps}
 
-    def pages(self, files: set[_File]) -> dict[tuple[_File, int], _Page]:
-        pages: dict[tuple[_File, int], _Page] = {}
+    def pages(self, files: set[_File]) -> _Pages:
+        pages: _Pages = {}
         for file in files:
             stamp = self.stamps.get(file)
             if stamp is None:
@@ -278,7 +285,9 @@ class _Copy:
             pages |= self._known_pages[file][1]
         return pages
 
-    def entries(self, file: _File, pages: dict[int, _Page], layout: _Layout) -> list[Any]:
+    def entries(
+        self, file: _File, pages: dict[int, _Page], layout: _Layout
+    ) -> list[tuple[int, bytes]]:
         """Return the number and the entries of each of these pages."""
         lines = [page.last_line for page in pages.values()]
         # PostgreSQL 13 cannot scan a range of ctids (release-14.html), so each ctid is named.
@@ -306,7 +315,7 @@ class _Copy:
                 f" WHERE ctid = ANY (ARRAY(SELECT unnest('{array}'::tid[])))"
             )
 
-    def _read_pages(self, file: _File) -> dict[tuple[_File, int], _Page]:
+    def _read_pages(self, file: _File) -> _Pages:
         """The binary form of a ctid has 4 bytes for the page, and 2 for the line."""
         rows = self._query(
             f"SELECT tidsend(max(ctid)), sum({VERSION_HASH}), count(*)"
@@ -349,8 +358,9 @@ class TableReader:
         self._differences: dict[int, _Difference] = {}
         """Each table that the run has written has an entry, by its oid."""
         self._fillings: dict[tuple[int, int], _Filling] = {}
-        self._current_pages: dict[_File, Any] = {}
-        self._initial_pages: dict[_File, Any] = {}
+        """The key is the oid of a table and the number of a column."""
+        self._current_pages: _KnownPages = {}
+        self._initial_pages: _KnownPages = {}
         self._skipped: dict[int, list[range]] = {}
         """`skip_ids` has taken these values from each sequence."""
         try:
@@ -425,12 +435,27 @@ class TableReader:
     def _read_initial_state(self, transaction: Transaction) -> None:
         self._catalog = read_catalog(transaction, self._prefix, None)
         self._initial_catalog = self._catalog
-        self._initial_scans = _scan(transaction, self._catalog, None)
+        self._initial_scans = _scan(transaction, self._catalog, self._catalog.next_xid, None)
         self._initial_values = read_next_values(transaction, self._catalog.sequences.values())
 
     def _refresh_catalog(self, transaction: Transaction) -> Catalog:
-        self._catalog = read_catalog(transaction, self._prefix, self._catalog)
-        return self._catalog
+        catalog = read_catalog(transaction, self._prefix, self._catalog)
+        if catalog is not self._catalog:
+            self._catalog = catalog
+            for relation, origin in self._pairs():
+                if origin and relation.columns != origin.columns:
+                    for column in relation.columns:
+                        self._filling_of(relation, origin, column)
+        return catalog
+
+    def _pairs(self) -> Iterator[tuple[Relation, Relation | None]]:
+        """Return each table with the one from which it stems in the initial copy. A table keeps its
+        oid when it is renamed, and its name when it is made anew."""
+        relations = self._catalog.relations
+        initial = self._initial_catalog.relations
+        dropped = {old.name: old for old in initial.values() if old.oid not in relations}
+        for relation in sorted(relations.values(), key=lambda relation: relation.name):
+            yield relation, initial.get(relation.oid) or dropped.get(relation.name)
 
     @contextlib.contextmanager
     def _begin_initial(self) -> Iterator[Transaction]:
@@ -440,18 +465,14 @@ class TableReader:
 
     def _read(self, transaction: Transaction) -> Results:
         catalog = self._refresh_catalog(transaction)
-        scans = _scan(transaction, catalog, self._initial_scans)
+        scans = _scan(transaction, catalog, self._initial_catalog.next_xid, self._initial_scans)
         for oid in self._differences.keys() - catalog.relations.keys():
             del self._differences[oid]
         for file in self._current_pages.keys() - scans.keys():
             del self._current_pages[file]
-        # A table keeps its oid when it is renamed, and its name when it is made anew.
-        initial_relations = self._initial_catalog.relations
-        dropped = {r.name: r for r in initial_relations.values() if r.oid not in catalog.relations}
         written = []
         digest_bytes = 0
-        for relation in sorted(catalog.relations.values(), key=lambda relation: relation.name):
-            origin = initial_relations.get(relation.oid) or dropped.get(relation.name)
+        for relation, origin in self._pairs():
             if not self._is_written(relation, origin, scans):
                 continue
             current = _Copy(
@@ -600,9 +621,10 @@ class TableReader:
 
 
 def _scan(
-    transaction: Transaction, catalog: Catalog, initial: dict[_File, _Scan] | None
+    transaction: Transaction, catalog: Catalog, first_xid: int, initial: dict[_File, _Scan] | None
 ) -> dict[_File, _Scan]:
-    """Return the size and the stamp of each heap, and lock those that are not empty.
+    """Return the size and the stamp of each heap, and lock those that are not empty. The ids of
+    the run's transactions begin at `first_xid`.
 
     After TRUNCATE or a rewrite, a table seems empty in an older snapshot (mvcc-caveats.html). Such
     a table has another file than the snapshot's catalog says, and that is raised as a conflict."""
@@ -624,7 +646,9 @@ def _scan(
         if size_bytes and heap.is_readable:
             queries.append(
                 f"SELECT {oid}, pg_relation_filenode({quote_text(heap.sql_name)}),"
-                f" sum({VERSION_HASH}) FROM ONLY {heap.sql_name}"
+                f" count(*), sum({VERSION_HASH})"
+                f" FILTER (WHERE age(xmin) BETWEEN 0 AND (SELECT age('{first_xid}'::xid)))"
+                f" FROM ONLY {heap.sql_name}"
             )
         elif size_bytes:
             is_unchanged = initial is None or initial.get(heap.file) == scans[heap.file]
@@ -632,10 +656,11 @@ def _scan(
                 what = f"kcluster cannot read all rows of {heap.sql_name}"
                 why = "the role lacks SELECT on it, or row-level security applies to the role"
                 raise Unhealthy(what, why, _ROLE_HINT)
-    for oid, filenode, stamp in read_union(transaction, queries, prepare=True):
+    for oid, filenode, rows, hashes in read_union(transaction, queries, prepare=True):
         heap = heaps[oid]
         _check_file(heap, filenode)
-        scans[heap.file] = scans[heap.file]._replace(stamp=None if stamp is None else int(stamp))
+        if rows:
+            scans[heap.file] = scans[heap.file]._replace(stamp=rows + int(hashes or 0))
     return scans
 
 
