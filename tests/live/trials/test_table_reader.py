@@ -18,7 +18,7 @@ from kcluster.tools.trials.checker.tables import TABLE, ForeignKey, Table
 
 psycopg = pytest.importorskip("psycopg")
 
-from kcluster.tools.trials.postgres import catalog, table_reader  # noqa: E402
+from kcluster.tools.trials.postgres import catalog, difference, table_reader  # noqa: E402
 
 pytestmark = [pytest.mark.live, pytest.mark.long]
 
@@ -110,7 +110,7 @@ def multiset(rows):
 
 @pytest.mark.parametrize("seed", range(5))
 def test_a_read_equals_the_difference_of_two_dumps(start, seed, monkeypatch):
-    monkeypatch.setattr(table_reader, "CHUNK_PAGES", 2)
+    monkeypatch.setattr(difference, "CHUNK_PAGES", 2)
     chance = random.Random(seed)
     run = start(RANDOM_SCHEMA + "CREATE TABLE slow AS TABLE plain")
     tables = ["plain", "twins", "heir", "parts"]
@@ -253,13 +253,13 @@ def test_a_write_counts_when_it_commits_after_a_later_one(start):
 def test_rows_that_the_run_leaves_alone_stay_on_the_server(start, monkeypatch):
     run = start("CREATE TABLE big AS SELECT generate_series(1, 20000) AS n")
     pages = []
-    entries = table_reader._Copy.entries
+    entries = difference.TableCopy.entries
 
     def counted_entries(copy, file, chunk, layout):
         pages.extend(chunk)
         return entries(copy, file, chunk, layout)
 
-    monkeypatch.setattr(table_reader._Copy, "entries", counted_entries)
+    monkeypatch.setattr(difference.TableCopy, "entries", counted_entries)
     for number in (1, 10000):
         run.execute(f"DELETE FROM big WHERE n = {number}")
         run.read()
@@ -454,7 +454,7 @@ def test_reads_beside_migrations_are_consistent_and_fail_no_statement(start):
 
 def test_the_bound_counts_changed_rows_before_they_are_fetched(start, monkeypatch):
     run = start("CREATE TABLE notes AS SELECT repeat('x', 998) AS t FROM generate_series(1, 20)")
-    monkeypatch.setattr(table_reader, "BYTES_MAX", 1000 + table_reader.ROW_BYTES)
+    monkeypatch.setattr(table_reader, "BYTES_MAX", 1000 + difference.ROW_BYTES)
     run.execute("UPDATE notes SET t = t; INSERT INTO notes VALUES (repeat('y', 998))")
     assert run.read() == {"notes": ([{"t": "y" * 998}], [])}
     monkeypatch.delattr(catalog.Transaction, "texts")
