@@ -136,6 +136,7 @@ ALL_TRIALS_TEST = test_all_trials_give_a_service_the_same_exit_code
 test-catalogue: $(TEST_READY)
 	$(PY) -m pytest -n 10 --maxschedchunk 1 \
 		tests/live/trials/test_catalogue.py::$(if $(ALL_TRIALS),$(ALL_TRIALS_TEST),$(OWN_TRIALS_TEST))
+	$(PY) -m pytest -n 4 --maxschedchunk 1 tests/live/trials/test_table_services.py
 
 # Each case has a cluster of its own, and mostly waits.
 test-advice: $(TEST_READY)

@@ -19,15 +19,17 @@ from kcluster.tools.trials.checker.history import CommitExtent, History
 from kcluster.tools.trials.checker.libraries import ClientProfile
 from kcluster.tools.trials.checker.options import CheckOptions, InputText, Line
 from kcluster.tools.trials.checker.profile import Profile, learn_profile
-from kcluster.tools.trials.checker.results import STATE, FindingKind, ResultRecord, Results
+from kcluster.tools.trials.checker.results import FindingKind, ResultRecord, Results
 from kcluster.tools.trials.checker.run_comparison import (
     RunComparison,
     find_reference,
     needed_references,
 )
 from kcluster.tools.trials.checker.scenarios import SCENARIOS, Trial
+from kcluster.tools.trials.checker.tables import Table, is_in_database, is_table
 from kcluster.tools.trials.checker.waiting import Pace, Progress
 from kcluster.tools.trials.finishing import finish_run
+from kcluster.tools.trials.printing.progress_log import ProgressLog
 from kcluster.tools.trials.reference_runs import portions_for
 from kcluster.tools.trials.report import TrialReport
 from kcluster.tools.trials.trial_planning import InputPhases
@@ -106,7 +108,7 @@ def reference_history(
         if commits is not CommitExtent.NONE:
             history.events.append(events.Committed(at_s=(number + 1) * COMMIT_S, extent=commits))
     history.events.append(events.Ended(at_s=10))
-    topics = [name for name in history.results if name != STATE]
+    topics = [name for name in history.results if not is_in_database(name)]
     history.written = {name: len(history.results[name]) for name in topics}
     history.partition_counts = dict.fromkeys(["in", *topics], 1)
     return history
@@ -138,7 +140,9 @@ class SimulatedRun:
         self.dependencies = SimpleNamespace(relays={})
         self.instances = [self]
         self.plan = SimpleNamespace(inputs=["in"], settle=SETTLE_S)
-        self.setup = SimpleNamespace(cluster_spec=SimpleNamespace(seed_records={}))
+        self.setup = SimpleNamespace(
+            cluster_spec=SimpleNamespace(seed_records={}), progress=ProgressLog(lambda text: None)
+        )
         self.lifetimes = iter(lifetimes)
         self._steps: list[tuple[float, At]] = []
         self._outputs: Results = {}
@@ -195,7 +199,7 @@ class SimulatedRun:
             if step.dead_letters is not None:
                 written = written | {"dead": step.dead_letters}
             self._outputs |= written
-            if topics := written.keys() - {STATE}:
+            if topics := [name for name in written if not is_in_database(name)]:
                 self.history.written |= {name: len(written[name]) for name in topics}
                 self.record(events.Written)
             if step.commits is not None:
@@ -218,10 +222,14 @@ class SimulatedRun:
         if self._has_open_transaction:
             self.record(events.TransactionsLeftOpen)
 
-    def read_results(self, output: str) -> list[ResultRecord]:
-        return self._outputs.get(output, [])
+    def read_results(self, outputs: Iterable[str]) -> Results:
+        tables = filter(is_table, self._outputs)
+        return {output: self.read_unconsumed(output) for output in (*outputs, *tables)}
 
     results_so_far = read_results
+
+    def read_unconsumed(self, topic: str) -> list[ResultRecord]:
+        return self._outputs.get(topic, [])
 
     def uncommitted_lines(self) -> list[Line]:
         committed = []
@@ -312,6 +320,7 @@ class Program:
     commits: CommitExtent = CommitExtent.ALL
     options: dict[str, object] = field(default_factory=dict)
     """Fields of `CheckOptions`."""
+    tables: Sequence[Table] = ()
 
     def __post_init__(self) -> None:
         self.lines = [record.line for record in self.inputs]
@@ -319,6 +328,8 @@ class Program:
             reference_history(self.lines, self.results_of, commits=self.commits, first_portion=size)
             for size in (len(self.lines) // 5, len(self.lines) // 2)
         ]
+        for reference in self.references:
+            reference.tables = {table.output: table for table in self.tables}
 
     @property
     def options_for_checker(self) -> CheckOptions:

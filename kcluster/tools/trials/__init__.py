@@ -7,8 +7,8 @@ The package has these words of its own:
 
 reference   a run without faults; the checker looks up there what an input should give
 portion     a part of the input that the program gets at once
-result      a record, a request to the HTTP sink, or a line of --state
-output      a topic, the HTTP sink or the state: a place with results
+result      a record, a request to the HTTP sink, a row of a table, or a line of --state
+output      a topic, the HTTP sink, a table or the state: a place with results
 row         a result that later input or a repetition changes
 profile     what the first two references show of the program
 scenario    one kind of failure, such as `hold-one`
@@ -41,6 +41,7 @@ failed_start      explains why a program does not work without a fault
 open_transactions watches or aborts the transactions that the program has left open
 recorder          writes the history of a run
 topic_results     reads the results in topics
+table_results     reads the results in the tables of --postgres
 result_pool       keeps equal results of all runs in memory only once
 program_instance  one instance of the program, with its directory and its output
 feeders           give the program its input, through topics or a command, and see what it has
@@ -54,6 +55,8 @@ dependency_addresses/
 postgres/         gives each run a copy of the user's PostgreSQL database
 secret_mask       hides passwords and other secrets in what is printed or stored
 relay             the TCP relay to a dependency, which holds, resets or refuses on demand
+postgres_connection
+                  leads a connection of PostgreSQL to a copy, and gives its statements errors
 request_shapes    tells the requests to a dependency apart
 request_selector  picks the request of a fault point, and its repetitions
 http_sink         the HTTP service of --http-sink, whose requests are results

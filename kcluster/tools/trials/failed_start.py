@@ -247,7 +247,7 @@ def _explain_unfinished_input(observed: Observations) -> Explanation:
     if history.written or observed.exit_code is not None:
         return Explanation(observation, _check_input(observed))
     observation += ", and writes to no topic"
-    if plan.state or plan.http_sinks:
+    if plan.postgres or plan.state or plan.http_sinks:
         return Explanation(observation, _check_input(observed))
     return Explanation(
         observation,

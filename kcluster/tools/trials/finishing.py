@@ -10,12 +10,14 @@ import math
 from collections.abc import Callable
 from typing import Final
 
+from kcluster.basics.wording import pluralize
 from kcluster.tools.trials.checker.history import Ended, History, NewResults, Stopped, Written
 from kcluster.tools.trials.checker.profile import Profile, result_topics
-from kcluster.tools.trials.checker.results import STATE, ResultRecord, Results
+from kcluster.tools.trials.checker.results import Results
 from kcluster.tools.trials.checker.run_comparison import RunComparison, Shortfall
+from kcluster.tools.trials.checker.tables import is_table
 from kcluster.tools.trials.checker.waiting import Completeness, Status, assess
-from kcluster.tools.trials.run import ProgramRun
+from kcluster.tools.trials.run import ProgramRun, run_title
 
 READ_S: Final = 2
 QUIET_READ_S: Final = 6
@@ -37,7 +39,7 @@ def finish_run(run: ProgramRun, profile: Profile, references: list[History]) -> 
             reader.read(run.results_so_far)
         status = reader.assess()
         if status is Status.DONE:
-            reader.read(run.read_results)  # Now a failure of `--state` is an error.
+            reader.read(run.read_results)  # Now a database that cannot be read is an error.
             status = reader.assess()
         if status in (Status.DONE, Status.STUCK, Status.CRASH_LOOP):
             break
@@ -50,6 +52,10 @@ def finish_run(run: ProgramRun, profile: Profile, references: list[History]) -> 
             was_overdue = True
             run.watch_open_transactions()
         elif status in (Status.STALLED, Status.OVERDUE):
+            if status is Status.OVERDUE:
+                results = pluralize(reader.missing_count, "missing result")
+                text = f"{results} after {run.pace.late_s:g} s; trying a restart"
+                run.setup.progress.say(f"{run_title(run.history)}: {text}")
             _stop_program(run, reader, is_stalled=status is Status.STALLED)
         elif status is Status.LATE and not was_late and is_quiet:
             was_late = True
@@ -82,8 +88,19 @@ def _stop_program(run: ProgramRun, reader: _ResultReader, *, is_stalled: bool) -
 
 
 def read_dead_letters(run: ProgramRun, profile: Profile) -> Results:
-    """Return the records in the topics that have nothing but dead letters without faults."""
-    return {topic: run.read_results(topic) for topic in dead_letter_topics(run, profile)}
+    """Return what is in the topics and tables that have nothing but dead letters without faults.
+
+    Nobody will read a record again that the program has consumed itself, as from a retry topic.
+    """
+    used = profile.first.results.keys() - profile.usual_letters.keys()
+    letters = {
+        output: [row for row in rows if not row.is_removed]
+        for output, rows in run.history.results.items()
+        if is_table(output) and output not in used
+    }
+    return letters | {
+        topic: run.read_unconsumed(topic) for topic in dead_letter_topics(run, profile)
+    }
 
 
 def dead_letter_topics(run: ProgramRun, profile: Profile) -> list[str]:
@@ -107,20 +124,25 @@ class _ResultReader:
     def is_due(self) -> bool:
         return self._run.recorder.now_s >= self._due_s
 
+    @property
+    def missing_count(self) -> int:
+        return self._shortfall.missing_count
+
     def assess(self) -> Status:
         run = self._run
         return assess(run.progress, run.pace, self._shortfall.completeness, run.recorder.now_s)
 
     def _state_in(self, results: Results) -> object:
-        states = [output for output in self._profile.outputs if output.name == STATE]
+        names = self._profile.database_outputs
+        states = [output for output in self._profile.outputs if output.name in names]
         return [output.count_run_by_fields(results) for output in states]
 
-    def read(self, read_output: Callable[[str], list[ResultRecord]]) -> None:
+    def read(self, read_outputs: Callable[[list[str]], Results]) -> None:
         run = self._run
         history = run.history
         begun_s = run.recorder.now_s
         earlier = history.results
-        history.results = {out.name: read_output(out.name) for out in self._profile.outputs}
+        history.results = read_outputs([output.name for output in self._profile.outputs])
         history.dead_letters = read_dead_letters(run, self._profile)
         if earlier and self._state_in(earlier) != self._state_in(history.results):
             run.record(Written)  # The brokers do not see the writes to a database.

@@ -39,7 +39,7 @@ from kcluster.tools.trials.request_shapes.postgres_statements import (
     read_statement,
     split_statements,
 )
-from kcluster.tools.trials.request_shapes.sql import PreparedStatements
+from kcluster.tools.trials.request_shapes.sql import PREPARED_STATEMENTS_MAX, PreparedStatements
 
 STATEMENT_BYTES_MAX: Final = 64 << 20
 """The relay buffers this much of the body of a Query or a Parse. A redirect refuses a longer
@@ -64,6 +64,8 @@ _ROLLBACK_RESPONSES: Final = (b"3", b"1", b"2", b"C")
 the Execute of a COMMIT. A ROLLBACK in a Query gets only the last."""
 _ASYNCHRONOUS_RESPONSES: Final = (b"A", b"N", b"S")
 """NotificationResponse, NoticeResponse and ParameterStatus may come between any two messages."""
+
+_WRITING_VERBS: Final = ("INSERT", "UPDATE", "DELETE", "MERGE", "COPY")
 
 _UNKNOWN_STATEMENT: Final = Statement("", 0, Role.UNCOVERED)
 """It stands for a prepared statement whose Parse the injector has not seen, or has forgotten."""
@@ -260,6 +262,9 @@ class SqlErrorInjector:
         or its parameters. It may return True only if the statement `can_fail`."""
         self.error_count = 0
         """How many injected errors the program has got."""
+        self.open_writes: set[int] = set()
+        """The digests of the writes that a failure would undo now: those of the open transaction,
+        since its last savepoint."""
         self._should_fail = should_fail
         self._start: bytes | None = b""
         """The incomplete first message. It is None after the StartupMessage, and with other
@@ -374,6 +379,10 @@ class SqlErrorInjector:
             self._is_in_transaction = role is Role.BEGIN
         fails = self._should_fail(statement, content)
         assert statement.can_fail or not fails
+        if not self._is_in_transaction or statement.name == "SAVEPOINT":
+            self.open_writes = set()
+        elif statement.name in _WRITING_VERBS and len(self.open_writes) < PREPARED_STATEMENTS_MAX:
+            self.open_writes.add(statement.digest)
         self._failing_commit_count += fails and role is Role.COMMIT
         return fails
 

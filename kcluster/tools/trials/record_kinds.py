@@ -9,11 +9,10 @@ import itertools
 from collections.abc import Sequence
 from typing import Final
 
+from kcluster.tools.trials.checker.agreed_values import KIND_VALUES_MAX
 from kcluster.tools.trials.checker.options import InputText, Line
 from kcluster.tools.trials.checker.results import ResultRecord
 
-KIND_VALUES_MAX: Final = 4
-"""A field with at most this many values, such as `type`, may choose the path of a record."""
 NAMES_MAX: Final = 1000
 """Further names of fields are data, as in an object with ids as keys."""
 

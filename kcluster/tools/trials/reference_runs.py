@@ -1,7 +1,8 @@
 """Runs the program without faults. Such a run is a *reference*.
 
-The references differ in what must not matter: in their offsets, and in the portions in which the
-input comes. What differs in their results then is left out of the comparison.
+The references differ in what must not matter: in their offsets, in the ids that a database
+generates, and in the portions in which the input comes. What differs in their results then is left
+out of the comparison.
 """
 
 from __future__ import annotations
@@ -33,7 +34,6 @@ from kcluster.tools.trials.checker.profile import (
     may_have_dead_letters,
     result_topics,
 )
-from kcluster.tools.trials.checker.results import STATE
 from kcluster.tools.trials.checker.waiting import Pace
 from kcluster.tools.trials.feeders import SKIPPED, CommandFeeder, TopicFeeder
 from kcluster.tools.trials.record_kinds import portions_by_kind
@@ -47,7 +47,7 @@ KINDS_MAX: Final = 5
 """The reference "repetition" gets the records of at most this many kinds again."""
 
 _PROGRESS: Final[dict[Question, str]] = {
-    "repetition": "some results differ; running the program with records that come twice",
+    "repetition": "running the program with records that come twice, to see what that changes",
     "later part": "running the program without its first records, to see which numbers are totals",
 }
 
@@ -71,7 +71,7 @@ def run_reference(
                 run.feeder.shift_start_offsets()
             run.start_first_time()
             if lines is None:
-                _send_in_two_portions(run, BORDERS[number])
+                _send_in_two_portions(run, BORDERS[number], skipped_id_count=number * SKIPPED)
             else:
                 run.send_input(lines)
             finish_reference(run)
@@ -120,14 +120,19 @@ def _needs_offset_zero(setup: SharedSetup) -> bool:
     return any(history.out_of_range_topics & setup.plan.inputs.keys() for history in failed)
 
 
-def _send_in_two_portions(run: ProgramRun, border: float) -> None:
-    """Send the second portion just after a commit, so that the next commit shows the interval."""
+def _send_in_two_portions(run: ProgramRun, border: float, *, skipped_id_count: int) -> None:
+    """Send the second portion just after a commit, so that the next commit shows the interval.
+
+    Ids are skipped before each portion, because the program may create a table with its first row.
+    """
+    run.tables.skip_ids(skipped_id_count)
     run.send_input(run.setup.input_slice(0, border))
     if run.pace.commits is CommitExtent.NONE:
         run.await_processed(QUIET_S)
     else:
         _await_first_commit(run)
-    run.record(ResultsRead, results={name: run.results_so_far(name) for name in _outputs(run)})
+    run.record(ResultsRead, results=run.results_so_far(_outputs(run)))
+    run.tables.skip_ids(skipped_id_count)
     position = run.feeder.position
     run.send_input(run.setup.input_slice(border, 1))
     if run.progress.has_committed and not run.wait(lambda: run.feeder.position != position):
@@ -170,7 +175,7 @@ def _await_first_commit(run: ProgramRun) -> None:
 
 def _has_results(run: ProgramRun) -> bool:
     """Whether the program has written to a topic, or has its results somewhere else."""
-    return bool(run.plan.state or run.plan.http_sinks or _written_topics(run))
+    return bool(run.has_database or run.plan.http_sinks or _written_topics(run))
 
 
 def finish_reference(run: ProgramRun) -> None:
@@ -178,15 +183,16 @@ def finish_reference(run: ProgramRun) -> None:
     history = run.history
     if not run.await_processed(run.plan.settle):
         raise run.unfinished_input_error()
-    if run.plan.state:
+    if run.has_database:
         _await_stable_database(run)
     if isinstance(run.feeder, CommandFeeder) and history.events_of(InputRejected):
         what = "the program does not acknowledge each input without a fault"
         raise Unhealthy(what, run.feeder.refusal)
     run.recorder.observe_clients()
-    history.results = {name: run.read_results(name) for name in _outputs(run)}
+    history.results = run.read_results(_outputs(run))
+    history.tables = run.tables.tables
     history.dead_letters = {
-        topic: run.read_results(topic)
+        topic: run.read_unconsumed(topic)
         for topic in _written_topics(run)
         if may_have_dead_letters(topic, history, run.setup.histories.options)
     }
@@ -202,9 +208,9 @@ def _await_stable_database(run: ProgramRun) -> None:
     for _ in clock.attempts_within(run.plan.timeout):
         if run.dependencies.quiet_s >= run.plan.settle:
             return
-        state = run.read_results(STATE)
+        state = run.read_results(run.state_outputs)
         run.sleep_until(never, run.plan.settle / 2, "the last results")
-        if run.read_results(STATE) == state:
+        if run.read_results(run.state_outputs) == state:
             return
 
 
@@ -215,4 +221,4 @@ def _written_topics(run: ProgramRun) -> list[str]:
 def _outputs(run: ProgramRun) -> list[str]:
     """Return the names of the topics that are compared, of the HTTP sinks, and of the state."""
     topics = sorted(run.plan.outputs or _written_topics(run))
-    return [*topics, *run.dependencies.sinks, *([STATE] if run.plan.state else [])]
+    return [*topics, *run.dependencies.sinks, *run.state_outputs]

@@ -129,7 +129,9 @@ class TcpRelay:
         self._is_due: Callable[[], bool] | None = None
         self._selector: RequestSelector | None = None
         self._failed_digest: int | None = None
-        self._failed_statement_digest: int | None = None
+        self._undone_statements: set[int] = set()
+        """The digests of the statements that a selected failure has kept from taking effect, and
+        that have not come again."""
         self._watched: list[RequestShape] = []
         self._watched_statements: list[RequestShape] = []
         self._checksums: set[int] = set()
@@ -151,8 +153,8 @@ class TcpRelay:
     @property
     def has_abandoned_request(self) -> bool:
         """Whether the relay has kept a selected request from the server, and has got no request of
-        that shape since."""
-        return self._failed_digest is not None or self._failed_statement_digest is not None
+        that shape since. The writes that PostgreSQL has rolled back with it count too."""
+        return self._failed_digest is not None or bool(self._undone_statements)
 
     def watch(self) -> list[RequestShape]:
         """Return a list to which the relay adds the requests from now on, until the next call."""
@@ -184,7 +186,7 @@ class TcpRelay:
         """
         self.hit_count = 0
         self._failed_digest = None
-        self._failed_statement_digest = None
+        self._undone_statements = set()
         self._is_due = is_due
         self._shape_counts = Counter()
         self._selector = selector
@@ -259,11 +261,7 @@ class TcpRelay:
             client.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             responses, server = await self._connect()
             sides.append(server)
-            link = _Link(
-                task=connection,
-                redirector=Redirector(self._redirect) if self._redirect else None,
-                sql_errors=SqlErrorInjector(self._note_statement),
-            )
+            link = self._make_link(connection)
             async with asyncio.TaskGroup() as directions:
                 directions.create_task(self._forward_requests(link, requests, client, server))
                 directions.create_task(self._forward_responses(link, responses, client))
@@ -283,6 +281,17 @@ class TcpRelay:
             self._held.pop(connection, None)
             for side in sides:
                 side.close()
+
+    def _make_link(self, connection: asyncio.Task[Any]) -> _Link:
+        def should_fail(statement: Statement, content: bytes) -> bool:
+            fails = self._note_statement(statement, content)
+            if fails:
+                self._undone_statements |= {statement.digest, *sql_errors.open_writes}
+            return fails
+
+        sql_errors = SqlErrorInjector(should_fail)
+        redirector = Redirector(self._redirect) if self._redirect else None
+        return _Link(task=connection, redirector=redirector, sql_errors=sql_errors)
 
     async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         try:
@@ -323,15 +332,11 @@ class TcpRelay:
         """Count a statement of PostgreSQL, and return whether it gets an SQL error."""
         if len(self._watched_statements) < WATCHED_MAX:
             self._watched_statements.append(statement)
-        if statement.digest == self._failed_statement_digest:
-            self._failed_statement_digest = None
+        self._undone_statements.discard(statement.digest)
         if self._failure is not RelayFailure.SQL_ERROR:
             return False
         assert self._selector is not None
-        if not (self._selector.selects(statement, content) and statement.can_fail):
-            return False
-        self._failed_statement_digest = statement.digest
-        return True
+        return self._selector.selects(statement, content) and statement.can_fail
 
     def _failure_of(self, shape: RequestShape | None, chunk: bytes) -> RelayFailure | None:
         """Return the failure that applies to a chunk that the program has sent."""
@@ -364,6 +369,7 @@ class TcpRelay:
                 link.response_failure = failure if self._selector else None
             elif failure:
                 self.hit_count += 1
+                self._undone_statements |= link.sql_errors.open_writes
             if failure is RelayFailure.HOLD:
                 await self._hold(link)
             elif failure is RelayFailure.UNAVAILABLE and _HTTP_REQUEST.match(chunk):

@@ -23,7 +23,7 @@ class TrialFinding(msgspec.Struct, frozen=True):
     fails: bool
     """Whether the finding breaks the expectation, also through `--strict` or `--fail-on`."""
     output: str
-    """The topic, "the state", or an HTTP sink; empty if the results were not compared."""
+    """A topic, a table, "the state", or an HTTP sink; empty if the results were not compared."""
     count: int
     """How many results or keys are affected."""
     examples: list[str]
@@ -104,13 +104,17 @@ class PointReport(msgspec.Struct, frozen=True):
 
 
 class UncomparedTopic(msgspec.Struct, frozen=True):
-    """A topic to which the program has written or wanted to, and whose records are not compared."""
+    """A topic or a table to which the program has written or wanted to, and which is not
+    compared."""
 
     name: str
-    reason: Literal["left-out", "library", "lookup", "no-reference", "missing"]
+    reason: Literal[
+        "left-out", "library", "lookup", "no-reference", "missing", "ignored", "no-input"
+    ]
     """Why the topic is not compared. left-out: `--results` leaves it out; library: a library such
     as Kafka Streams keeps it for itself; lookup: `--lookup` fills it; no-reference: it has no
-    results without faults, as a dead-letter topic; missing: it does not exist."""
+    results without faults, as a dead-letter topic; missing: it does not exist; ignored:
+    `--ignore` names the table; no-input: the program writes to the table only when it starts."""
 
 
 class Report(msgspec.Struct, frozen=True, kw_only=True):
@@ -133,7 +137,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     uncompared_topics: list[str] = []
     """The topics to which the program writes, and which `--results` leaves out."""
     uncompared: list[UncomparedTopic] = []
-    """All topics to which the program writes, and which are not compared."""
+    """All topics and tables to which the program writes, and which are not compared."""
     refused_requests: list[str] = []
     """The requests that the brokers have refused for good, although no fault was injected."""
     trials: list[TrialReport] = []

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from kcluster.tools.trials.checker.expected_output import ExpectedOutput
 from kcluster.tools.trials.checker.profile import Profile
-from kcluster.tools.trials.checker.results import ResultRecord
+from kcluster.tools.trials.checker.results import ResultRecord, fingerprint_of
 
 LARGE_BYTES: Final = 2 << 20
 FIELD_BYTES: Final = 100
@@ -18,6 +19,7 @@ FIELD_BYTES: Final = 100
 
 class ResultPool:
     def __init__(self) -> None:
+        self._outputs: dict[str, ExpectedOutput] = {}
         self._varying: dict[str, frozenset[str]] = {}
         self._results: dict[object, ResultRecord] = {}
 
@@ -30,7 +32,11 @@ class ResultPool:
                 continue
             # A field that varies in a whole batch may be compared in its elements.
             may_be_divided = output.batching.lists or output.if_batched
-            self._varying[output.name] = frozenset(() if may_be_divided else output.varying)
+            varying = frozenset(() if may_be_divided else output.varying)
+            if output.database:  # Foreign keys need the ids.
+                varying -= output.database.rules[output.name].ids
+            self._outputs[output.name] = output
+            self._varying[output.name] = varying
             self._results |= {self._identity(output.name, result): result for result in results}
 
     def share(self, output: str, result: ResultRecord) -> ResultRecord:
@@ -41,6 +47,7 @@ class ResultPool:
 
     def _identity(self, output: str, result: ResultRecord) -> object:
         varying = self._varying[output]
-        fields = result.fingerprint_without(varying)
+        agreed = fingerprint_of(self._outputs[output].agreed.compared_fields(result))
+        fields = result.fingerprint_without(varying), agreed, result.is_removed
         has_place = result.key is not None and "key" not in varying
         return output, result.partition if has_place else None, result.resource, fields

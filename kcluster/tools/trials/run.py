@@ -37,7 +37,8 @@ from kcluster.tools.trials.checker.history import (
 )
 from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.profile import dirty_database_error
-from kcluster.tools.trials.checker.results import STATE, ResultRecord
+from kcluster.tools.trials.checker.results import STATE, ResultRecord, Results
+from kcluster.tools.trials.checker.tables import is_table
 from kcluster.tools.trials.checker.waiting import Completeness, Pace, Progress, Status, assess
 from kcluster.tools.trials.dependencies import DependencyRelays
 from kcluster.tools.trials.failed_start import Observations, explain_failed_start
@@ -48,15 +49,16 @@ from kcluster.tools.trials.program_instance import ProgramInstance
 from kcluster.tools.trials.recorder import Recorder
 from kcluster.tools.trials.schemas import SchemaCodec
 from kcluster.tools.trials.shared_setup import SharedSetup
+from kcluster.tools.trials.table_results import TableResults
 from kcluster.tools.trials.topic_results import TopicResults
 
 POLL_S: Final = 0.15
 SLOW_POLL_S: Final = 0.8
 SLOW_AFTER_S: Final = 6
 """When the program has been quiet for this long, a run asks the brokers less often. While its
-input is pending, the run reads the state this often."""
+input is pending, the run reads its databases this often."""
 BLOCKED_STATE_S: Final = 10
-"""How long the command of `--state` may take while a fault or a lock may be blocking it."""
+"""How long it may take to read a database while a fault or a lock may be blocking that."""
 QUIET_S: Final = 0.3
 """Between two portions of the input, a run waits for this long in place of `--settle`."""
 UNREAD_S: Final = 15.0
@@ -133,6 +135,7 @@ class ProgramRun:
             schemas=self.schemas,
             pool=setup.result_pool,
         )
+        self.tables = TableResults(dependencies.copies, setup.result_pool)
         self.recorder = Recorder(
             history,
             setup=setup,
@@ -270,8 +273,9 @@ class ProgramRun:
         self.release_start_slot()
         if why_not:
             raise self.failure_error(why_not)
+        self.history.initial_tables = self.results_so_far(self.state_outputs)
         if self.plan.state:
-            self.history.initial_state = self.results_so_far(STATE)
+            self.history.initial_state = self.history.initial_tables.pop(STATE)
             for first in self.setup.histories.references[:1]:
                 if len(self.history.initial_state) != len(first.initial_state):
                     raise dirty_database_error()
@@ -297,6 +301,7 @@ class ProgramRun:
             bootstrap=self.cluster.bootstrap,
             is_secured=self.cluster.client_settings().protocol != "PLAINTEXT",
             unused_dependencies=self.dependencies.unused_names,
+            tls_dependencies=self.dependencies.names_that_need_tls,
             skips_partitions=self.feeder.skips_partitions,
             is_working=has_worked_lately and not self.is_all_committed,
         )
@@ -403,13 +408,13 @@ class ProgramRun:
             self.record(Exited, text, code=exit_code, printed=self.instance.output_tail())
 
     def _observe_state(self) -> None:
-        """Record work if the state has changed, because a slow program may show nothing else."""
+        """Record work if a database has changed, because a slow program may show nothing else."""
         progress = self.progress
         seen_s = max(progress.advanced_s, progress.worked_s, self._state_read_s)
         is_pending = bool(self.history.events_of(InputGiven)) and not self.is_all_committed
-        if self.plan.state and is_pending and self.recorder.now_s - seen_s > SLOW_AFTER_S:
-            rows = self.results_so_far(STATE, BLOCKED_STATE_S)
-            digest = hash(tuple(row.value for row in rows))
+        if self.has_database and is_pending and self.recorder.now_s - seen_s > SLOW_AFTER_S:
+            results = self.results_so_far(self.state_outputs, BLOCKED_STATE_S)
+            digest = hash(tuple(row.value for rows in results.values() for row in rows))
             if digest != self._state_digest:
                 self.record(Worked)
             self._state_digest = digest
@@ -484,10 +489,52 @@ class ProgramRun:
 
     # --- results --------------------------------------------------------------------------
 
-    def read_results(self, output: str, timeout_s: float = 0) -> list[ResultRecord]:
-        """Return the results of an output: the committed records of a topic, in the order of each
-        partition, the requests to an HTTP sink, or the state. `timeout_s` limits the command of
-        `--state`."""
+    @property
+    def has_database(self) -> bool:
+        """Whether the run has results whose changes only a read shows."""
+        return bool(self.plan.state or self.dependencies.copies)
+
+    @property
+    def state_outputs(self) -> list[str]:
+        """The names to give `read_results` for the results in all databases."""
+        return [STATE] if self.plan.state else []
+
+    def read_results(self, outputs: Iterable[str], timeout_s: float = 0) -> Results:
+        """Return the results of these outputs, and always those of all tables, because their rows
+        point to each other. `timeout_s` limits the reading of a database. Raises Unhealthy."""
+        names = [name for name in outputs if not is_table(name)]
+        results = {name: self._read_output(name, timeout_s) for name in names}
+        return results | self.tables.read(timeout_s or self.plan.timeout)
+
+    def results_so_far(self, outputs: Iterable[str], timeout_s: float = 0) -> Results:
+        """Like `read_results`, for a program that may not have created its tables yet."""
+        results: Results = {name: [] for name in outputs if not is_table(name)}
+        for name in results:
+            with contextlib.suppress(Unhealthy):
+                results[name] = self._read_output(name, timeout_s)
+        return results | self.tables.read_so_far(timeout_s or self.plan.timeout)
+
+    def read_unconsumed(self, topic: str) -> list[ResultRecord]:
+        """Return the records of a topic that no group of the program has committed."""
+        committed: dict[int, int] = {}
+        for group in self.cluster._own_admin.describe_groups():
+            for part in group.partitions:
+                if part.topic == topic and part.committed:
+                    committed[part.partition] = max(
+                        committed.get(part.partition, 0), part.committed
+                    )
+        return self._topics.read(topic, committed)
+
+    def count_failed_requests(self, count: int | None) -> None:
+        """Add requests that have met a fault to the history. None says that some were not seen."""
+        total = self.history.failed_request_count
+        self.history.failed_request_count = (
+            None if total is None or count is None else total + count
+        )
+
+    def _read_output(self, output: str, timeout_s: float) -> list[ResultRecord]:
+        """Return the committed records of a topic, in the order of each partition, the requests to
+        an HTTP sink, or the state."""
         pool = self.setup.result_pool
         if sink := self.dependencies.sinks.get(output):
             return [pool.share(output, result) for result in list(sink.results)]
@@ -497,12 +544,6 @@ class ProgramRun:
             lines = filter(str.strip, text.splitlines())
             return [pool.share(output, ResultRecord.from_value(line)) for line in lines]
         return self._topics.read(output) if output in self.history.partition_counts else []
-
-    def results_so_far(self, output: str, timeout_s: float = 0) -> list[ResultRecord]:
-        try:
-            return self.read_results(output, timeout_s)
-        except Unhealthy:  # The program may create its tables with its first result.
-            return []
 
 
 def run_title(history: History) -> str:
@@ -560,6 +601,7 @@ def open_run(setup: SharedSetup, history: History, pace: Pace) -> Iterator[Progr
         stack.callback(run.release_start_slot)
         stack.callback(run.schemas.close)
         stack.callback(run.feeder.close)
+        stack.callback(run.tables.close)
         if plan.reset:
             run.instance.run_shell_command("--reset", run.plan.reset, plan.timeout)
         yield run

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client import Consumer
 from kcluster.tools.trials.checker.results import ResultRecord
@@ -21,8 +23,12 @@ class TopicResults:
         self._parsed: dict[object, ResultRecord] = {}
         """A run reads its results many times, and parsing takes most of that time."""
 
-    def read(self, topic: str) -> list[ResultRecord]:
-        """Return the committed records in the order of each partition, without the input."""
+    def read(
+        self, topic: str, first_offsets: Mapping[int, int] | None = None
+    ) -> list[ResultRecord]:
+        """Return the committed records in the order of each partition, without the input.
+        `first_offsets` has the offsets at which to begin, by partition."""
+        first_offsets = first_offsets or {}
         results = []
         consumer = Consumer(
             cluster=self._cluster_name, topics=topic, isolation_level="read_committed"
@@ -30,7 +36,8 @@ class TopicResults:
         with consumer:
             for record in consumer.read_to_end():
                 tp = TopicPartition(topic, record.partition)
-                if record.offset in self._feeder.offsets.get(tp, ()):
+                is_skipped = record.offset < first_offsets.get(record.partition, 0)
+                if is_skipped or record.offset in self._feeder.offsets.get(tp, ()):
                     continue
                 # After a truncation, another record may have the offset.
                 identity = tp, record.offset, hash((record.key, record.value, *record.headers))

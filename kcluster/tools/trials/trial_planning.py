@@ -52,7 +52,7 @@ def trials_of(scenario_id: str, profile: Profile) -> list[Trial]:
     trials = []
     if TargetKind.TOPIC in scenario.targets:
         outputs = [Target(TargetKind.TOPIC, name) for name in profile.target_topics[:TOPICS_MAX]]
-        if TargetKind.COMMITS in scenario.targets and STATE in profile.first.results:
+        if TargetKind.COMMITS in scenario.targets and profile.database_outputs:
             outputs.append(Target(TargetKind.COMMITS, STATE))
         if scenario.fails_output and len(outputs) > 1:
             trials += [Trial(scenario_id, output, names_target=True) for output in outputs]
@@ -77,8 +77,10 @@ def watched_outputs(trial: Trial, profile: Profile) -> set[str]:
     """Return the names of the outputs in which this trial must be able to show a lost record."""
     names = {output.name for output in profile.outputs}
     if trial.target.is_dependency:
-        return {trial.target.name} & names or {STATE} & names or names
-    return {trial.target.name} if trial.scenario.fails_output else names
+        return {trial.target.name} & names or profile.database_outputs or names
+    if not trial.scenario.fails_output:
+        return names
+    return profile.database_outputs if trial.target.name == STATE else {trial.target.name}
 
 
 def why_not_applicable(trial: Trial, profile: Profile, setup: SharedSetup) -> str:

@@ -6,6 +6,7 @@ part of the input, or that requires only a part, gets a further reference for th
 
 from __future__ import annotations
 
+import contextlib
 import threading
 import time
 from collections.abc import Callable, Iterable, Sequence
@@ -108,8 +109,10 @@ class TrialRunner:
         """
         setup = self._setup
         setup.progress.begin(jobs)
-        serial_calls = []
-        parallel_calls = []
+        serial_calls: list[Callable[[], None]] = []
+        parallel_calls: list[Callable[[], None]] = []
+        if self._profile.database_outputs:
+            parallel_calls.append(self._ask_in_advance)
         for task in in_order(self._tasks, jobs):
             setup.progress.expect(task.subject, task.estimates_s)
             if isinstance(task.subject, Trial) and task.subject.target.kind is TargetKind.COMMANDS:
@@ -143,6 +146,14 @@ class TrialRunner:
         with self._locks.setdefault(question, threading.Lock()):
             if find_answer(self._references, question) is None:
                 self._references.append(ask_program(self._setup, self._profile, question))
+
+    def _ask_in_advance(self) -> None:
+        """Learn what a repetition changes in the rows of a database. Otherwise, a run would wait in
+        vain for each row that a repetition has changed."""
+        with contextlib.suppress(
+            Unhealthy, RunsCancelled
+        ):  # A run that needs the answer asks again.
+            self._ask("repetition")
 
     def _open_question(self, history: History) -> Question | None:
         if history.abandoned:

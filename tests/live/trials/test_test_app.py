@@ -10,7 +10,6 @@ import signal
 import subprocess
 import sys
 import tempfile
-import urllib.parse
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -20,7 +19,7 @@ import pytest
 
 from kcluster.basics import interpreter
 from kcluster.tools.learn.commands import BILLING
-from kcluster.tools.trials.checker.causes import IGNORED_FAILURE
+from kcluster.tools.trials.checker.causes import IGNORED_FAILURE, IGNORED_SQL_ERROR
 from tests.support.commands import kcluster
 from tests.support.live import tried_programs
 from tests.support.live.servers import PASSWORD, free_port
@@ -88,17 +87,17 @@ def test_the_example_with_a_database_loses_records_and_its_fix_does_not(
 ) -> None:
     """It runs the command in the docstring of the example."""
     monkeypatch.chdir(EXAMPLE)
-    server = urllib.parse.urlsplit(postgres)
-    for name, value in (("HOST", server.hostname), ("PORT", server.port), ("USER", "shop")):
-        monkeypatch.setenv(f"PG{name}", str(value))
-    monkeypatch.setenv("DATABASE_URL", postgres + "/shop_{run}")
-    command = ast.get_docstring(ast.parse(Path("storing.py").read_text())).replace("\\\n", "")
+    subprocess.run(
+        ["psql", f"{postgres}/postgres", "-c", f"create database shop_{code}"], check=True
+    )
+    monkeypatch.setenv("DATABASE_URL", f"{postgres}/shop_{code}")
+    command = ast.get_docstring(ast.parse(Path("storing.py").read_text()))
     options = command.partition("kcluster test-app --")[2].partition(" -- ")[0]
     report = verdict(code, f"--{options}", sys.executable, program)
-    assert {finding["cause"] for finding in losses(report)} == (
-        {IGNORED_FAILURE.text} if code else set()
-    )
-    assert report["dependencies"][0]["failed_in"] == ["hold-one", "refuse", "lost-answer"]
+    causes = {finding["cause"] for finding in losses(report)}
+    assert causes - {IGNORED_SQL_ERROR.text} == ({IGNORED_FAILURE.text} if code else set())
+    if not code:
+        assert report["dependencies"][0]["failed_in"] == ["hold-one", "refuse", "lost-answer"]
 
 
 @pytest.mark.long

@@ -18,6 +18,8 @@ fault_points     the targets of faults, and the requests of a record at which th
 scenarios        the table of scenarios; a trial is a scenario and a target
 profile          what the runs without faults show of the program
 expected_output  learns which fields of an output vary, and how to compare it
+agreed_values    learns what the references agree on in the fields that vary
+tables           makes the rows of tables comparable: initial rows, generated ids and foreign keys
 batches          divides a result that holds a batch into its elements
 batch_inference  learns which lists are batches
 ledger           says of each input record whether it is required, optional or forbidden

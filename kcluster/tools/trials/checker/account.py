@@ -4,7 +4,8 @@ Each result of a required record has to be there. Each other result needs a `Rea
 result with a reason can stand in for a missing one. What is left over is the *remainder*.
 
 Records, rows and last values are all compared like this. Two results are versions of the same
-*row* if they differ only in fields that later input or a repetition changes.
+*row* if they have the same key in a table, or differ only in fields that later input, a repetition
+or a retry changes.
 """
 
 from __future__ import annotations
@@ -30,6 +31,10 @@ class Reason(enum.Enum):
     """It belongs to the malformed record, or it has counted that record."""
     REPEATED = enum.auto()
     """A record has taken effect more than once."""
+    TOUCHED = enum.auto()
+    """A repetition has set a time that is empty without faults, and has changed nothing else."""
+    RETRIED = enum.auto()
+    """It differs only in a number that counts the attempts which the faults have caused."""
     OLD_VALUE = enum.auto()
     """The row was right, and a late write, such as that of a zombie, has made it old again."""
 
@@ -59,13 +64,14 @@ def make_account(results: list[ResultRecord], evidence: Evidence) -> Account:
     for expected in reversed(output.subtract(evidence.required, results)):
         missing.setdefault(evidence.row_of(expected), []).append(expected)
     reasons = _Reasons(evidence)
+    has_one_version = output.has_rows or bool(output.key)
     entries = []
     unexplained = []
     for result in output.subtract(results, evidence.required):
         of_row = missing.get(evidence.row_of(result), [])
         if of_row and (reason := reasons.for_changed(result, of_row[-1])):
             entries.append(Entry(result, reason, of_row.pop()))
-        elif not (of_row and output.has_rows) and (reason := reasons.for_further(result)):
+        elif not (of_row and has_one_version) and (reason := reasons.for_further(result)):
             entries.append(Entry(result, reason, None))
         else:
             unexplained.append(result)
@@ -117,6 +123,8 @@ class _Reasons:
             return Reason.OPTIONAL
         if self._aborted.explains(result, expected):
             return Reason.ABORTED
+        if self._is_only_touched(result, expected):
+            return Reason.TOUCHED
         if evidence.has_abandoned_request or evidence.is_from_before_the_record(result):
             return None
         if self._malformed_left and self._is_one_more(result, expected):
@@ -124,12 +132,25 @@ class _Reasons:
             return Reason.MALFORMED
         if self._has_counted_twice(result, expected):
             return Reason.REPEATED
+        if evidence.counts_attempts(result, expected):
+            return Reason.RETRIED
         was_right = any(
             self._has_counted_twice(version, expected) for version in evidence.overwritten(result)
         )
         changed = self._output.differing_fields(result, expected)
         return (
             Reason.OLD_VALUE if was_right and evidence.has_known_values(result, changed) else None
+        )
+
+    def _is_only_touched(self, result: ResultRecord, expected: ResultRecord) -> bool:
+        """Whether the row only has new times. A number, or a text that the reference with repeated
+        records has too, may be a total."""
+        repetition = self._evidence.repetition
+        return repetition.replaces_results and all(
+            repetition.fills(expected, result, field)
+            and result.number(field) is None
+            and not repetition.gives(result, field)
+            for field in self._output.differing_fields(result, expected)
         )
 
     def _has_counted_twice(self, result: ResultRecord, expected: ResultRecord) -> bool:
@@ -141,7 +162,9 @@ class _Reasons:
             else:
                 # If a repetition only adds a result, it does not explain why the first is missing.
                 is_shown = repetition.replaces_results and (
-                    repetition.gives(result, field) or repetition.extends(expected, result, field)
+                    repetition.gives(result, field)
+                    or repetition.fills(expected, result, field)
+                    or repetition.extends(expected, result, field)
                 )
             if not is_shown:
                 return False
@@ -150,8 +173,11 @@ class _Reasons:
     def _is_repetition_with_new_values(self, result: ResultRecord) -> bool:
         repetition = self._evidence.repetition
         first = self._evidence.allowed_version(result)
-        return first is not None and all(
+        if first is None:
+            return False
+        return self._evidence.counts_attempts(result, first) or all(
             repetition.gives(result, field)
+            or repetition.fills(first, result, field)
             or (repetition.directions.get(field) and change_direction(first, result, field))
             for field in self._output.differing_fields(result, first)
         )

@@ -15,12 +15,13 @@ from collections.abc import Callable, Sequence, Set
 from msgspec.structs import replace
 
 from kcluster.tools.trials.checker.batches import Batching, possible_batchings
-from kcluster.tools.trials.checker.expected_output import (
-    DISTINCT,
-    ExpectedOutput,
+from kcluster.tools.trials.checker.expected_output import DISTINCT, ExpectedOutput
+from kcluster.tools.trials.checker.results import (
+    Fingerprint,
+    ResultRecord,
+    fingerprint_of,
     varying_fields,
 )
-from kcluster.tools.trials.checker.results import Fingerprint, ResultRecord, fingerprint_of
 
 Runs = Sequence[list[ResultRecord]]
 

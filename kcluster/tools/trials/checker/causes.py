@@ -147,6 +147,14 @@ IGNORED_FAILURE: Final = FindingCause(
     Change.COMMIT_AFTER_WORK,
     is_of_reader=True,
 )
+IGNORED_SQL_ERROR: Final = FindingCause(
+    "input is committed although one of its statements got an error, as after a deadlock or a lock"
+    " timeout; the connection still works then, so a rollback succeeds",
+    "after an SQL error, roll back and repeat the whole transaction; commit the record only when"
+    f" that has succeeded, and otherwise {_RETRY}",
+    Change.COMMIT_AFTER_WORK,
+    is_of_reader=True,
+)
 IGNORED_STATUS: Final = FindingCause(
     "input is committed although its request got the status 503",
     f"check the status of each response, and at a status from 500 on, {_RETRY}",
@@ -161,6 +169,11 @@ UNEXPLAINED: Final = FindingCause(
     "the program wrote results that it writes neither for its input nor for a repetition of it",
     "if they are right, write them to a topic of their own, or give --ignore the fields in which"
     " they differ from a result without faults",
+)
+ATTEMPTS: Final = FindingCause(
+    "a number that is the same in all results without faults has risen with the failed requests, as"
+    " a count of attempts does",
+    "nothing has to change if it counts attempts",
 )
 UNSTORED: Final = FindingCause(
     "input is committed although its results could not be stored",
@@ -264,6 +277,11 @@ NO_RECONNECTION: Final = FindingCause(
     "the program commits nothing more, although its dependency works again",
     "open a new connection after an error, or exit, so that the program is restarted",
 )
+NO_ROLLBACK: Final = FindingCause(
+    "the program commits nothing more after an SQL error, although its statements would work again",
+    "roll back and repeat the transaction, because an aborted one refuses all statements; or exit,"
+    " so that the program is restarted",
+)
 NO_FAILOVER: Final = FindingCause(
     "the program commits nothing more while one broker is down, although others have taken over",
     "give the client the addresses of all brokers, and try a newer release of its library; or exit"
@@ -281,8 +299,8 @@ UNFINISHED_TRANSACTION: Final = FindingCause(
 )
 ENDS: Final = FindingCause("the program exits each time it starts", "see what it printed")
 DEAD_LETTERS: Final = FindingCause(
-    "results are missing, and their input went to a dead-letter topic",
-    "process that topic again when the fault is over",
+    "results are missing, and their input went to a dead-letter topic or table",
+    "process these dead letters again when the fault is over",
 )
 
 

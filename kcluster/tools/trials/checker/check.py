@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from kcluster.basics.wording import pluralize
+from kcluster.basics.wording import join_with_and, pluralize
 from kcluster.tools.trials.checker import causes, refusals
 from kcluster.tools.trials.checker.account import Account
 from kcluster.tools.trials.checker.comparison import (
@@ -61,7 +62,7 @@ class _Assessment(NamedTuple):
 
 NO_EFFECT: Final = (
     "all results came in spite of the failure, so none of that input's results depends on it; if"
-    " the program stores results there, --state has to print them"
+    " the program stores results there, --postgres or --state has to read them"
 )
 
 
@@ -150,8 +151,8 @@ def _assess_results(
     differences += _stall(progress, comparison, has_loss=bool(find_loss(differences)))
     if count := comparison.count_letters_for(differences):
         text = (
-            f"results are missing, and {pluralize(count, 'record')} went to another topic, without"
-            " showing for which input"
+            f"results are missing, and {pluralize(count, 'record')} went to another topic or table,"
+            " without showing for which input"
         )
         others = [found for found in differences if found.kind is not FindingKind.LOST]
         return _Assessment(Obstacle.RESULTS_MISSING, text, accounts, others)
@@ -174,8 +175,17 @@ def _describe_remainder(differences: Sequence[ResultDifference]) -> tuple[Obstac
     for difference in differences:
         if difference.has_new_values:
             text = f"no input explains some results in {difference.output}"
-            return Obstacle.UNEXPLAINED_RESULTS, f"{text}, such as {difference.examples[0]}"
+            text += f", such as {difference.examples[0]}"
+            return Obstacle.UNEXPLAINED_RESULTS, text + _hint_to_ignore(difference)
     return None
+
+
+def _hint_to_ignore(difference: ResultDifference) -> str:
+    if not difference.fields:
+        return ""
+    names = join_with_and(difference.fields)
+    options = " ".join(f"--ignore {shlex.quote(field)}" for field in difference.fields)
+    return f"; if {names} may differ after a failure, add {options}"
 
 
 def _stall(
@@ -232,7 +242,7 @@ def _make_finding(difference: ResultDifference, history: History, profile: Profi
         count=difference.count,
         examples=difference.examples,
         cause=text,
-        cure=fix,
+        cure=fix + _hint_to_ignore(difference),
     )
 
 

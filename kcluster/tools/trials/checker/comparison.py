@@ -3,15 +3,16 @@ are. Nothing here can make a remainder go away."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
 
 from kcluster.tools.trials.checker import ordering
 from kcluster.tools.trials.checker.account import Account, Entry, Reason, make_account
+from kcluster.tools.trials.checker.agreed_values import has_digit
 from kcluster.tools.trials.checker.evidence import Evidence
-from kcluster.tools.trials.checker.expected_output import ExpectedOutput
+from kcluster.tools.trials.checker.expected_output import FIELDS_CONTRASTED, ExpectedOutput
 from kcluster.tools.trials.checker.ordering import Mismatch
 from kcluster.tools.trials.checker.results import FindingKind, ResultRecord, change_direction
 
@@ -27,6 +28,8 @@ class ResultDifference(msgspec.Struct, frozen=True):
     """How many of these results could still become right if the program went on."""
     has_new_values: bool = False
     """Whether the run has values there that nothing explains."""
+    fields: Sequence[str] = ()
+    """The fields in which the first example differs, if a user may ignore them."""
 
 
 class Comparison(NamedTuple):
@@ -54,6 +57,7 @@ def compare_results(results: list[ResultRecord], evidence: Evidence) -> Comparis
                 examples=[mismatch.text for mismatch in of_kind[:EXAMPLES_MAX]],
                 missing_count=sum(mismatch.is_missing for mismatch in of_kind),
                 has_new_values=any(mismatch.has_new_value for mismatch in of_kind),
+                fields=of_kind[0].fields,
             )
             differences.append(difference)
     return Comparison(account, differences)
@@ -82,40 +86,67 @@ def _explain_remainder(account: Account, evidence: Evidence) -> Iterator[Mismatc
             yield Mismatch(FindingKind.LOST, expected.text, is_missing=True)
             continue
         if index < EXAMPLES_MAX:  # An example shows the most similar result.
-            fields = set(output.compared_fields(expected))
-            others.sort(key=lambda other: len(fields.intersection(other.fields.items())))
+            others.sort(key=_similarity_to(expected, output))
         result = others.pop()
         is_total = output.has_rows and all(
             change_direction(expected, result, field)
             for field in output.differing_fields(result, expected)
         )
+        fields = _ignorable_fields(output, result, expected)
+        # A word in place of another one is more likely a lost update than an id or a time.
+        is_like_an_id = all(has_digit(result.fields.get(field)) for field in fields)
         yield Mismatch(
             kind=FindingKind.LOST,
             text=output.describe_difference(result, "in place of", expected),
             is_missing=not is_total or _may_catch_up(output, result, expected),
             has_new_value=True,
+            fields=fields if is_like_an_id else (),
         )
-    for result in (result for others in unexplained.values() for result in reversed(others)):
+    further = (result for others in unexplained.values() for result in reversed(others))
+    for index, result in enumerate(further):
         # A row that the input should have deleted shows a loss.
         was_to_go = output.fingerprint(result) in output.earlier
         if was_to_go or evidence.is_from_before_the_record(result):
             yield Mismatch(FindingKind.LOST, f"{result.text} is still there", is_missing=True)
-        else:
-            yield Mismatch(FindingKind.DUPLICATES, result.text, has_new_value=True)
+            continue
+        fields = []
+        if index < EXAMPLES_MAX and output.results:
+            most_similar = max(output.results, key=_similarity_to(result, output))
+            fields = _ignorable_fields(output, result, most_similar)
+        yield Mismatch(FindingKind.DUPLICATES, result.text, has_new_value=True, fields=fields)
+
+
+def _similarity_to(result: ResultRecord, output: ExpectedOutput) -> Callable[[ResultRecord], int]:
+    fields = set(output.compared_fields(result))
+    return lambda other: len(fields.intersection(other.fields.items()))
+
+
+def _ignorable_fields(
+    output: ExpectedOutput, result: ResultRecord, expected: ResultRecord
+) -> list[str]:
+    """Return the fields in which two results differ, if these are few, and the others still say
+    that it is the same result. A total is never offered, because its loss would go unnoticed."""
+    fields = output.differing_fields(result, expected)
+    is_total = any(field in output.trends or field in output.key for field in fields)
+    common_count = len(output.compared_fields(expected)) - len(fields)
+    is_similar = len(fields) <= min(FIELDS_CONTRASTED, common_count)
+    return fields if is_similar and not is_total else []
 
 
 def _explain_entry(entry: Entry, evidence: Evidence) -> Iterator[Mismatch]:
     output = evidence.output
     result, reason, replaced = entry
-    if reason in (Reason.OPTIONAL, Reason.MALFORMED):
+    if reason in (Reason.OPTIONAL, Reason.MALFORMED, Reason.TOUCHED):
         return
     if replaced is None:
         mismatch = Mismatch(FindingKind.DUPLICATES, result.text)
     else:
+        is_final = reason in (Reason.OLD_VALUE, Reason.RETRIED)
         mismatch = Mismatch(
             kind=FindingKind.WRONG_TOTALS,
             text=output.describe_difference(result, "in place of", replaced),
-            is_missing=reason is not Reason.OLD_VALUE and _may_catch_up(output, result, replaced),
+            is_missing=not is_final and _may_catch_up(output, result, replaced),
+            fields=output.differing_fields(result, replaced) if reason is Reason.RETRIED else (),
         )
     # The scenario may write the aborted records twice.
     yield mismatch._replace(kind=FindingKind.ABORTED) if evidence.aborted_count else mismatch

@@ -3,6 +3,8 @@
 A dead letter has the value of its record, perhaps inside an envelope or in base64, or at least the
 words of that value, as in the text of a Java object. If several records have that value, the key
 and the headers decide. Each mention of a value names one record.
+
+Letters usually have a topic or a table of their own. They may also stand among results.
 """
 
 from __future__ import annotations
@@ -19,6 +21,8 @@ from typing import Final
 
 import msgspec
 
+from kcluster.tools.trials.checker.agreed_values import shape_of
+from kcluster.tools.trials.checker.expected_output import ExpectedOutput
 from kcluster.tools.trials.checker.options import InputText, Line
 from kcluster.tools.trials.checker.results import ResultRecord
 
@@ -39,7 +43,7 @@ class DeadLetterMatches(msgspec.Struct, frozen=True):
 
 
 def match_dead_letters(
-    letters: Sequence[ResultRecord], inputs: Sequence[InputText]
+    letters: Sequence[ResultRecord], inputs: Sequence[InputText], *, are_words_enough: bool = True
 ) -> DeadLetterMatches:
     """Find the records among `inputs` that the letters name.
 
@@ -61,7 +65,8 @@ def match_dead_letters(
         texts = {("text", text.strip("'")) for text in letter.fields.values()}
         marks = frozenset({("key", letter.key), *texts})
         mentions = list(_find_mentions(value, marks, by_fields, ENVELOPE_DEPTH_MAX))
-        mentions = mentions or [by_words.find(value, marks)]
+        if not mentions:
+            mentions = [by_words.find(value, marks) if are_words_enough else []]
         for fitting in mentions:
             if len(fitting) != 1:
                 continue
@@ -70,6 +75,29 @@ def match_dead_letters(
         if any(len(fitting) != 1 for fitting in mentions):
             unclear.append(letter)
     return DeadLetterMatches(naming, unclear)
+
+
+def find_letters_among(
+    results: list[ResultRecord], output: ExpectedOutput, inputs: Sequence[InputText]
+) -> list[ResultRecord]:
+    """Return the dead letters among the results of a run. `output` has the results of all input.
+
+    A half-finished result must not pass for a letter. So a letter has a shape that no result of the
+    references has, and the whole value of a record that none of these results has.
+    """
+    unusual = [
+        result
+        for result in output.subtract(results, output.results)
+        if shape_of(result) not in output.shapes
+    ]
+    naming = match_dead_letters(unusual, inputs, are_words_enough=False).naming
+    lines = {line for _, line in naming}
+    records = [record for record in inputs if record.line in lines]
+    if not records:
+        return []
+    usual = match_dead_letters(output.results, records, are_words_enough=False).named
+    letters = {output.fingerprint(letter) for letter, line in naming if line not in usual}
+    return [result for result in unusual if output.fingerprint(result) in letters]
 
 
 def _header_marks(record: InputText) -> list[Hashable]:
@@ -172,7 +200,8 @@ def _find_mentions(
 
 
 def _parts_of(text: str) -> list[str]:
-    """Return the members of a JSON object or array, the text that base64 encodes, or the lines."""
+    """Return the members of a JSON object or array, the text that base64 encodes, the lines, or
+    the columns and the JSON object of a line."""
     with contextlib.suppress(ValueError, RecursionError):
         value = json.loads(text)
         members = list(value.values()) if isinstance(value, dict) else value
@@ -184,7 +213,13 @@ def _parts_of(text: str) -> list[str]:
     with contextlib.suppress(ValueError):  # Go and Jackson write bytes in base64.
         return [base64.b64decode(text, validate=True).decode()] if text else []
     lines = text.splitlines()
-    return lines if len(lines) > 1 else []
+    if len(lines) > 1:
+        return lines
+    with contextlib.suppress(ValueError, RecursionError):
+        inner, _ = json.JSONDecoder().raw_decode(text, text.index("{"))
+        return [json.dumps(inner)]
+    columns = re.split(r"[\t|]", text)
+    return columns if len(columns) > 1 else []
 
 
 def _fields_of(text: str) -> Features:

@@ -19,7 +19,8 @@ from kcluster.tools.trials.checker.history import (
 )
 from kcluster.tools.trials.checker.libraries import AIOKAFKA, FRANZ_GO, LIBRDKAFKA, ClientProfile
 from kcluster.tools.trials.checker.profile import Profile
-from kcluster.tools.trials.checker.results import STATE, FindingKind
+from kcluster.tools.trials.checker.results import FindingKind
+from kcluster.tools.trials.checker.tables import is_in_database
 from kcluster.tools.trials.checker.waiting import Progress
 
 _COMMITS_TOO_EARLY: Final = (causes.EARLY_COMMIT, causes.IGNORED_ERROR, causes.COMMIT_AT_SHUTDOWN)
@@ -74,11 +75,11 @@ def diagnose(
     writers = [client for client in clients if is_topic and client.acks is not None]
     match difference.kind:
         case FindingKind.STUCK:
-            return (
-                causes.NO_RECONNECTION
-                if trial.fault_target.has_relay
-                else trial.scenario.cause_of_stall
-            )
+            if trial.point_fault and trial.point_fault.failure.is_sql_error:
+                return causes.NO_ROLLBACK
+            if trial.fault_target.has_relay:
+                return causes.NO_RECONNECTION
+            return trial.scenario.cause_of_stall
         case FindingKind.CRASH_LOOP:
             return trial.scenario.cause_of_crash_loop
         case FindingKind.REBALANCE_EXIT:
@@ -88,12 +89,14 @@ def diagnose(
         case FindingKind.ABORTED:
             return causes.UNCOMMITTED
         case FindingKind.LOST:
-            is_written_once = difference.output not in {STATE, *profile.covering}
+            is_written_once = difference.output not in profile.database_outputs | profile.covering
             if difference.has_new_values and is_written_once and trial.fault_target.is_dependency:
                 return causes.FALLBACK
             return _cause_of_loss(history, profile, writers)
         case _ if difference.has_new_values:
             return causes.UNEXPLAINED
+        case FindingKind.WRONG_TOTALS if difference.fields:
+            return causes.ATTEMPTS
         case _:
             return _cause_of_surplus(difference, history, profile, writers)
 
@@ -110,6 +113,8 @@ def _cause_of_loss(
         if _was_served("OffsetCommit", history, profile):
             return causes.COMMIT_WITHOUT_TRANSACTION
         return causes.UNFINISHED_TRANSACTION
+    if fault and fault.failure.is_sql_error and not is_fed:
+        return causes.IGNORED_SQL_ERROR
     if trial.fault_target.is_dependency:
         return causes.ANSWER_BEFORE_RESPONSE if is_fed else cause
     if any(writer.acks in trial.scenario.losing_acks for writer in writers):
@@ -141,7 +146,8 @@ def _cause_of_surplus(
     if difference.count <= _written_at_restarts(difference.output, history, profile):
         return causes.WRITTEN_AT_START
     if difference.output not in profile.output_topics:
-        replay = causes.REPLAY_TO_STATE if difference.output == STATE else causes.REPLAY_TO_SINK
+        is_row = is_in_database(difference.output)
+        replay = causes.REPLAY_TO_STATE if is_row else causes.REPLAY_TO_SINK
         return (trial.scenario.cause_of_repetition if is_dependency else None) or replay
     is_resent = not is_dependency and kind in trial.scenario.findings_of_resending
     if is_resent and not all(writer.is_idempotent for writer in writers):

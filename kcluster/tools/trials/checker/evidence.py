@@ -10,7 +10,8 @@ from dataclasses import dataclass, field
 
 from kcluster.tools.trials.checker.expected_output import ExpectedOutput
 from kcluster.tools.trials.checker.repetition import Repetition
-from kcluster.tools.trials.checker.results import STATE, Fingerprint, ResultRecord, words_of
+from kcluster.tools.trials.checker.results import Fingerprint, ResultRecord, words_of
+from kcluster.tools.trials.checker.tables import is_in_database
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -38,6 +39,10 @@ class Evidence:
     """Whether a request of the record has failed, and the program has never made it again."""
     has_cause_for_repetition: bool = False
     """Whether anything in the run can have made a record take effect twice."""
+    constants: Set[str] = frozenset()
+    """The fields that have one and the same number in all results of all references."""
+    failed_request_count: float = 0
+    """How many requests of the program have failed; infinite if nobody could count them."""
     known_words: Callable[[], Set[str]] = frozenset
     """Returns the words that the input and the results without faults have."""
 
@@ -49,6 +54,8 @@ class Evidence:
         """Return a value that is equal for all versions of a row."""
         if self.output.by_last_value:
             return result.key
+        if self.output.key:
+            return self.output.row_identity(result)
         return self.output.fingerprint_without(result, self._changing_fields)
 
     def allowed_version(self, result: ResultRecord) -> ResultRecord | None:
@@ -75,12 +82,24 @@ class Evidence:
             return False
         return self._values[self.output.fingerprint_of_value(result)] == 1
 
+    def counts_attempts(self, result: ResultRecord, expected: ResultRecord) -> bool:
+        """Whether only one of the `constants` differs, and has risen by a number of attempts."""
+        fields = self.output.differing_fields(result, expected)
+        if self.has_abandoned_request or len(fields) != 1 or fields[0] not in self.constants:
+            return False
+        number = result.number(fields[0])
+        usual_number = expected.number(fields[0])
+        if number is None or usual_number is None:
+            return False
+        rise = number - usual_number
+        return rise.is_integer() and 0 < rise <= self.failed_request_count
+
     def is_row_of_input(self, result: ResultRecord) -> bool:
-        """Whether only words of the input name this row of the state. A record that deletes it may
+        """Whether only words of the input name this row of a database. A record that deletes it may
         be lost, so it does not count as a result of the malformed record."""
         fields = self.output.compared_fields(result)
         words = words_of(" ".join(text for name, text in fields if name not in self.output.trends))
-        return self.output.name == STATE and bool(words) and words <= self.known_words()
+        return is_in_database(self.output.name) and bool(words) and words <= self.known_words()
 
     def directions(self, result: ResultRecord, expected: ResultRecord, name: str) -> set[int]:
         """Return the directions, 1 and -1, in which a repetition can move a number of a row.
@@ -109,7 +128,7 @@ class Evidence:
         has_all = all(name in result.fields for name in self._common_fields if name in wanted)
         return has_all and all(
             result.number(name) is not None or words_of(text) <= self.known_words()
-            for name, text in result.fields.items()
+            for name, text in self.output.compared_fields(result)
             if name in wanted
         )
 
@@ -119,7 +138,7 @@ class Evidence:
 
     @functools.cached_property
     def _changing_fields(self) -> set[str]:
-        return self.output.trends.keys() | self.repetition.fields
+        return self.output.trends.keys() | self.repetition.fields | set(self.constants)
 
     @functools.cached_property
     def _common_fields(self) -> set[str]:

@@ -1,7 +1,7 @@
 """Learns from the runs without faults, the *references*, how to compare the results of an output.
 
-A field whose values differ between the references, such as a time or a uuid, is left out of the
-comparison.
+Of a field whose values differ between the references, such as a time or a uuid, only that much is
+compared as the references agree on; see `agreed_values.py`.
 
 A program that aggregates writes other intermediate values when its input comes in other portions,
 as it does in the references. Only the last value of each key is compared then.
@@ -12,10 +12,12 @@ is updated.
 
 from __future__ import annotations
 
+import functools
 import itertools
 import re
+import shlex
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence, Set
+from collections.abc import Collection, Iterable, Sequence, Set
 from typing import Final
 
 import msgspec
@@ -23,10 +25,17 @@ from msgspec.structs import replace
 
 from kcluster.basics.wording import join_truncated
 from kcluster.errors import Unhealthy
+from kcluster.tools.trials.checker.agreed_values import (
+    AgreedValues,
+    is_set,
+    learn_agreed_values,
+    shape_of,
+)
 from kcluster.tools.trials.checker.batches import Batching
 from kcluster.tools.trials.checker.results import (
     Fingerprint,
     ResultRecord,
+    Results,
     change_direction,
     fingerprint_of,
     first_difference,
@@ -34,10 +43,15 @@ from kcluster.tools.trials.checker.results import (
     is_partitioned_by_key,
     last_values,
     shorten,
+    varying_fields,
 )
+from kcluster.tools.trials.checker.tables import TABLE, Database, is_in_database, is_table
 
 FIELDS_NAMED: Final = 8
 FIELDS_CONTRASTED: Final = 2
+
+FIELDS_TRIED: Final = 64
+"""When the references differ, this many fields are tried for the one that makes them differ."""
 
 DISTINCT: Final = 0.9
 """If at least this share of the results is distinct, the results count as telling their inputs
@@ -47,14 +61,16 @@ INTERMEDIATE: Final = 0.15
 """In an aggregation, at least this share of the results differs between the references."""
 
 
-class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
+class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """The results that an output has without faults, and how others are compared with them."""
 
     name: str
     results: list[ResultRecord]
     stable: frozenset[str]
-    """The fields that are compared."""
+    """The fields whose values are all compared."""
     varying: list[str]
+    agreed: AgreedValues = AgreedValues()
+    """What is compared of the fields that vary."""
     by_last_value: bool
     has_order: bool = False
     """Whether the order of the results of each key is compared."""
@@ -70,18 +86,33 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
     run that groups the elements differently, or numbers the groups differently."""
     ordered_resources: frozenset[str] = frozenset()
     """The resources that get the same PUTs and DELETEs in the same order in each reference."""
+    database: Database | None = None
+    """The database, if the output is one of its tables."""
+    initial_rows: list[ResultRecord] = []
+    """The rows that the table has before a run, and that some run changes or deletes."""
+    key: list[str] = []
+    """The fields of a unique key of the table, if one can be compared."""
 
-    def results_in(self, by_output: Mapping[str, list[ResultRecord]]) -> list[ResultRecord]:
+    def results_in(self, by_output: Results) -> list[ResultRecord]:
         """Return the results that a run has in this output, with one for each element of a
         batch."""
+        if self.database:
+            return self.database.rows_of(self.name, by_output, self.initial_rows)
         return self.batching.split(by_output.get(self.name, []))
 
     def fingerprint(self, result: ResultRecord) -> Fingerprint:
         """Return a value that is equal for results which are equal in all compared fields."""
-        return result.fingerprint(self.stable)
+        agreed = self.agreed
+        if not agreed.set_fields:
+            return result.fingerprint(self.stable)
+        return result.remember("all", agreed, lambda: fingerprint_of(self.compared_fields(result)))
 
     def compared_fields(self, result: ResultRecord) -> list[tuple[str, str]]:
-        return [item for item in result.fields.items() if item[0] in self.stable]
+        """Return the fields that are compared, each with as much of its value as is compared."""
+        fields = [item for item in result.fields.items() if item[0] in self.stable]
+        if self.agreed.set_fields:
+            fields += self.agreed.compared_fields(result)
+        return fields
 
     def fingerprint_without(self, result: ResultRecord, names: Collection[str]) -> Fingerprint:
         if not names:
@@ -90,6 +121,8 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
 
     def fingerprint_of_value(self, result: ResultRecord) -> Fingerprint:
         """Return the fingerprint without the key and the headers."""
+        if is_table(self.name):
+            return self.fingerprint(result)
         fields = self.compared_fields(result)
         return fingerprint_of(item for item in fields if item[0].startswith("value"))
 
@@ -98,6 +131,8 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
 
         A row is identified by its key, or by the fields that later input does not change.
         """
+        if self.key:
+            return tuple(map(result.fields.get, self.key))
         if self.trends and not self.by_last_value:
             return self.fingerprint_without(result, self.trends)
         return result.key if "key" in self.stable else None
@@ -111,19 +146,22 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
         """Whether a number shows that `result` is an older version of its row than `other`."""
         return any(
             self.trends[field] * change_direction(result, other, field) > 0
-            for field in result.fields
+            for field in self.differing_fields(result, other)
             if field in self.trends
         )
 
     def differing_fields(self, result: ResultRecord, other: ResultRecord) -> list[str]:
-        fields = (field for field in result.fields | other.fields if field in self.stable)
-        return [field for field in fields if result.fields.get(field) != other.fields.get(field)]
+        texts = dict(self.compared_fields(result))
+        other_texts = dict(self.compared_fields(other))
+        return [
+            field for field in texts | other_texts if texts.get(field) != other_texts.get(field)
+        ]
 
     def with_results(self, results: list[ResultRecord]) -> ExpectedOutput:
         """Return this output with the results that a reference run has for another input."""
         return replace(self, results=last_values(results) if self.by_last_value else results)
 
-    def final_results(self, by_output: Mapping[str, list[ResultRecord]]) -> list[ResultRecord]:
+    def final_results(self, by_output: Results) -> list[ResultRecord]:
         """Return the results that a run has in this output, without overwritten values."""
         return self.with_results(self.results_in(by_output)).results
 
@@ -143,9 +181,7 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
     def count_by_fields(self, results: Iterable[ResultRecord]) -> Counter[Fingerprint]:
         return Counter(map(self.fingerprint, results))
 
-    def count_run_by_fields(
-        self, by_output: Mapping[str, list[ResultRecord]]
-    ) -> Counter[Fingerprint]:
+    def count_run_by_fields(self, by_output: Results) -> Counter[Fingerprint]:
         """Count the results that a run has in this output, by their compared fields."""
         return self.count_by_fields(self.final_results(by_output))
 
@@ -170,6 +206,14 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
         """Describe two results with the same key by the first fields in which they differ."""
         differing = self.differing_fields(result, other)
         shown_fields = differing[:FIELDS_CONTRASTED]
+        if self.key and self.row_identity(result) == self.row_identity(other):
+            row = " and ".join(
+                f"{field.rpartition('.')[2]} {_as_in_sql(result, field)}" for field in self.key
+            )
+            return "; ".join(
+                f"{field} of {row}: {_as_in_sql(result, field)} {word} {_as_in_sql(other, field)}"
+                for field in shown_fields
+            )
 
         def format_result(result: ResultRecord, other: ResultRecord) -> str:
             values = (first_difference(result, other, field) for field in shown_fields)
@@ -182,11 +226,20 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
         contrast = f"{format_result(result, other)} {word} {format_result(other, result)}"
         return contrast if name is None else f"{shorten(name)}: {contrast}"
 
+    @functools.cached_property
+    def shapes(self) -> set[Fingerprint]:
+        return set(map(shape_of, self.results))
+
     @property
     def has_distinct_results(self) -> bool:
         """Whether nearly all results differ from each other, so that the duplicate of one result
         cannot hide the loss of another."""
         return len(self.count_by_fields(self.results)) >= DISTINCT * len(self.results)
+
+
+def _as_in_sql(row: ResultRecord, field: str) -> str:
+    text = row.fields.get(field, "None")
+    return "NULL" if text == "None" else shorten(text.strip("'"))
 
 
 # --- learning from the references -----------------------------------------------------------
@@ -218,6 +271,17 @@ def infer_expected_output(
             name=name, results=runs[0], stable=stable, varying=sorted(varying), by_last_value=False
         )
 
+    def with_agreed_values(
+        output: ExpectedOutput, runs: Sequence[list[ResultRecord]]
+    ) -> ExpectedOutput:
+        varying = set(output.varying) - ignored
+        agreed = learn_agreed_values(runs, stable=output.stable, varying=varying)
+        output = replace(output, agreed=agreed)
+        # The references may agree on each of two fields, and combine them in other ways.
+        return (
+            output if _have_equal_results(output, runs) else replace(output, agreed=AgreedValues())
+        )
+
     whole = expected_output_from_runs(references, with_keys=False)
     if not _runs_agree(whole, references):
         # A counter of the process has the same values in each run, but with other keys.
@@ -230,11 +294,12 @@ def infer_expected_output(
         lasts = [last_values(results) for results in references]
         last = replace(expected_output_from_runs(lasts, with_keys=True), by_last_value=True)
         if _runs_agree(last, lasts) and (by_last_value or _is_aggregation(last, references)):
-            return last
+            return with_agreed_values(last, lasts)
     if by_last_value and not has_keys:
         why = "some of its records have no key, or one key is in two partitions"
         raise Unhealthy(f"{name} has no last value for each key", why)
     if agree and not by_last_value:
+        whole = with_agreed_values(whole, references)
         orders = [whole.sequences_by_key(results) for results in references]
         has_order = has_keys and may_have_order and all(order == orders[0] for order in orders)
         resources = _ordered_resources(whole, references)
@@ -246,10 +311,38 @@ def infer_expected_output(
     raise Unhealthy(
         f"the results in {name} differ from run to run without any fault",
         "; ".join(reasons) or "the same values are combined in other ways",
-        "--settle 30s if results come late, --last-value TOPIC if they are totals, or --results"
-        " TOPIC to compare only that topic; a batch can be compared only as a JSON list of its"
-        " results",
+        _hint_for_differing_runs(whole, references),
     )
+
+
+def _hint_for_differing_runs(output: ExpectedOutput, runs: Sequence[list[ResultRecord]]) -> str:
+    if field := _field_that_makes_runs_differ(output, runs):
+        return (
+            f"--ignore {shlex.quote(field)}, without which the runs agree; it has the same values"
+            " in other results, as a serial id does"
+        )
+    hint = "--settle 30s if results come late"
+    if is_table(output.name):
+        return f"{hint}, or --ignore {shlex.quote(output.name.removeprefix(TABLE))} to leave it out"
+    if is_in_database(output.name):
+        return f"{hint}, or a command for --state that prints only what the input decides"
+    return (
+        f"{hint}, --last-value TOPIC if they are totals, or --results TOPIC to compare only that"
+        " topic; a batch can be compared only as a JSON list of its results"
+    )
+
+
+def _field_that_makes_runs_differ(
+    output: ExpectedOutput, runs: Sequence[list[ResultRecord]]
+) -> str | None:
+    if _have_equal_results(output, runs) or len(set(map(len, runs))) > 1:
+        return None
+    fields = dict.fromkeys(name for result in runs[0] for name, _ in output.compared_fields(result))
+    for field in itertools.islice(fields, FIELDS_TRIED):
+        without = replace(output, stable=output.stable - {field})
+        if without.has_distinct_results and _have_equal_results(without, runs):
+            return field
+    return None
 
 
 def with_row_trends(
@@ -258,15 +351,11 @@ def with_row_trends(
     """Return the output with what `history` shows about its rows: which fields later input changes,
     and in which direction. `history` has the results after more and more input. For an output that
     is compared by last values, it may have all values that each key had."""
-
-    def count_fields(results: list[ResultRecord]) -> Counter[tuple[str, str]]:
-        return Counter(item for result in results for item in output.compared_fields(result))
-
     changing: set[str] = set()
     for results in history:
         if gone := output.subtract(results, output.results):
             new = output.subtract(output.results, results)
-            changing.update(field for field, _ in count_fields(gone) - count_fields(new))
+            changing |= _changing_fields(output, gone, new)
     output = replace(output, trends=dict.fromkeys(changing, 0))
     if not changing or len(set(map(output.row_identity, output.results))) < len(output.results):
         return replace(output, trends={})
@@ -276,7 +365,7 @@ def with_row_trends(
     pairs = [pair for key_results in values.values() for pair in itertools.pairwise(key_results)]
     directions: dict[str, set[int]] = {field: set() for field in changing}
     for old, later in pairs:
-        for field in changing.intersection(old.fields):
+        for field in changing.intersection(output.differing_fields(old, later)):
             directions[field].add(change_direction(old, later, field))
     trends = {field: sum(directions[field]) for field in changing}
     # A duplicate can bring a number back to an earlier value, but not a text.
@@ -288,6 +377,29 @@ def with_row_trends(
         if texts.intersection(output.differing_fields(result, key_results[-1]))
     }
     return replace(output, trends=trends, earlier=frozenset(earlier))
+
+
+def _changing_fields(
+    output: ExpectedOutput, gone: list[ResultRecord], new: list[ResultRecord]
+) -> set[str]:
+    """Return the fields that later input has changed, given the rows that it has replaced."""
+    if output.key:
+        by_key = {output.row_identity(row): row for row in new}
+        pairs = [(row, by_key.get(output.row_identity(row), row)) for row in gone]
+        return {field for old, later in pairs for field in output.differing_fields(old, later)}
+
+    def count_fields(results: list[ResultRecord]) -> Counter[tuple[str, str]]:
+        return Counter(item for result in results for item in output.compared_fields(result))
+
+    changing = {field for field, _ in count_fields(gone) - count_fields(new)}
+    # A field that varies is left out of a row while it is empty.
+    was_empty = {
+        field
+        for row in gone
+        for field in output.agreed.set_fields.intersection(row.fields)
+        if not is_set(row.fields[field])
+    }
+    return changing | was_empty
 
 
 def _ordered_resources(
@@ -325,10 +437,14 @@ def _runs_agree(output: ExpectedOutput, runs: Sequence[list[ResultRecord]]) -> b
         first, second = (_texts_by_field(run, set(output.varying)) for run in runs[:2])
         if any(_holds_batch(first[field], second.get(field, []), len(runs[0])) for field in first):
             return False
-    marks = output.count_by_fields(output.results)
     values = {output.fingerprint_of_value(result) for result in output.results}
     is_empty = len(values) == 1 and any(field.startswith("value") for field in output.varying)
-    return not is_empty and all(output.count_by_fields(results) == marks for results in runs)
+    return (is_table(output.name) or not is_empty) and _have_equal_results(output, runs)
+
+
+def _have_equal_results(output: ExpectedOutput, runs: Sequence[list[ResultRecord]]) -> bool:
+    counts = output.count_by_fields(output.results)
+    return all(output.count_by_fields(results) == counts for results in runs)
 
 
 def _texts_by_field(results: list[ResultRecord], names: Set[str]) -> dict[str, list[str]]:
@@ -350,18 +466,3 @@ def _holds_batch(texts: list[str], other_texts: list[str], result_count: int) ->
         {frozenset(ids.intersection(result_ids)) for result_ids in run} for run in words_by_run
     )
     return len(ids) >= 2 * result_count and len(first & second) <= len(first) / 2
-
-
-def varying_fields(runs: Sequence[list[ResultRecord]], *, with_keys: bool) -> set[str]:
-    """The fields that do not have the same values in all runs, in any order."""
-    varying: set[str] = set()
-    for other in runs[1:]:
-        # The hashes of equal values cancel each other, and need less memory than the values.
-        balances: Counter[str] = Counter()
-        for sign, results in ((1, runs[0]), (-1, other)):
-            for result in results:
-                prefix = repr(result.key) if with_keys else ""
-                for field, text in result.fields.items():
-                    balances[field] += sign * hash(prefix + text)
-        varying.update(field for field, balance in balances.items() if balance)
-    return varying

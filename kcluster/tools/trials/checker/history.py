@@ -16,6 +16,7 @@ from kcluster.tools.trials.checker.libraries import ClientProfile
 from kcluster.tools.trials.checker.options import CheckOptions, Line
 from kcluster.tools.trials.checker.results import ResultRecord, Results
 from kcluster.tools.trials.checker.scenarios import Trial
+from kcluster.tools.trials.checker.tables import Table
 from kcluster.wire.bus.monitoring import RefusedRequest
 
 
@@ -156,7 +157,7 @@ class OldInstanceResumes(_Event, frozen=True, kw_only=True):
     """An instance goes on with its writes, although a second one has taken over its work."""
 
     results: Results
-    """The state before that."""
+    """The results in databases before that."""
 
 
 class TransactionsLeftOpen(_Event, frozen=True, kw_only=True):
@@ -240,9 +241,16 @@ class History(msgspec.Struct, kw_only=True, omit_defaults=True):
     earlier_results: Results = {}
     """The results at the end of the previous fault point, if the run has gone on from there."""
     dead_letters: Results = {}
-    """The records in the topics that may be dead-letter topics."""
+    """The records and rows that may be dead letters, without those that the program has consumed
+    and committed."""
     initial_state: list[ResultRecord] = []
     """What the command of `--state` has printed before any input."""
+    initial_tables: Results = {}
+    """What the program has written to tables before any input."""
+    tables: dict[str, Table] = {}
+    """The tables that the program has written to in a run without faults, by their output."""
+    failed_request_count: int | None = 0
+    """How many requests have met a fault; None if nobody could count them."""
     has_abandoned_request: bool = False
     """Whether the request that has failed at a fault point has never reached its dependency."""
     written: dict[str, int] = {}
@@ -277,6 +285,11 @@ class History(msgspec.Struct, kw_only=True, omit_defaults=True):
 
     def events_of(self, kind: type[E]) -> list[E]:
         return [event for event in self.events if isinstance(event, kind)]
+
+    @property
+    def readings(self) -> list[Results]:
+        """The results in the middle of the run, and those at its end."""
+        return [*(event.results for event in self.events_of(ResultsRead)), self.results]
 
     def lines_given(self, before: Event | None = None) -> list[Line]:
         """Return the input that the program was given, in all or before an event."""

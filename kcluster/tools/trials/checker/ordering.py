@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import itertools
 from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from kcluster.tools.trials.checker.expected_output import ExpectedOutput
@@ -30,6 +30,8 @@ class Mismatch(NamedTuple):
     """Whether it could still become right if the program went on."""
     has_new_value: bool = False
     """Whether the run has a value there that nothing explains."""
+    fields: Sequence[str] = ()
+    """The fields without which it would be as it is without faults, if a user may ignore them."""
 
 
 def without_harmless_repetitions(

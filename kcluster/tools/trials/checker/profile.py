@@ -8,7 +8,7 @@ import re
 from collections import Counter
 from collections.abc import Container, Sequence
 from itertools import chain
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 from msgspec.structs import replace
@@ -36,6 +36,15 @@ from kcluster.tools.trials.checker.history import (
 )
 from kcluster.tools.trials.checker.options import CheckOptions, Line
 from kcluster.tools.trials.checker.results import STATE, Results
+from kcluster.tools.trials.checker.tables import (
+    TABLE,
+    Database,
+    is_in_database,
+    is_key_of,
+    is_table,
+    learn_database,
+    removed_rows,
+)
 from kcluster.tools.trials.checker.waiting import Pace, Progress
 
 COMMIT_PROBE_S: Final = 10
@@ -66,8 +75,8 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
     """The outputs in which one record can hide the loss of another, because it overwrites a row, or
     because its duplicate equals the lost result."""
     usual_letters: dict[str, set[Line]]
-    """The dead-letter topics that the program also uses without faults, as for invalid records.
-    Each topic has the input records that go there without faults."""
+    """The topics and tables of dead letters that the program also uses without faults, as for
+    invalid records. Each has the input records that go there without faults."""
     has_manual_commits: bool = False
     """Whether the runs have shown that automatic commits are off. Only the fixes depend on it."""
 
@@ -86,6 +95,11 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
         return [name for name in self.output_topics if written.get(name, 0) > at_start.get(name, 0)]
 
     @property
+    def database_outputs(self) -> set[str]:
+        """The state and the tables. As the target of a trial, STATE stands for all of them."""
+        return {output.name for output in self.outputs if is_in_database(output.name)}
+
+    @property
     def dependencies_with_points(self) -> list[Target]:
         """The dependencies whose requests are fault points: those that the user has named and
         that the program reaches through a relay."""
@@ -97,9 +111,11 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def main_target(self) -> Target:
-        """The topic with the most results, or else the state, or else an HTTP sink."""
+        """The topic with the most results, or else the databases, or else an HTTP sink."""
         if topics := self.target_topics:
             return Target(TargetKind.TOPIC, topics[0])
+        if self.database_outputs:
+            return Target(TargetKind.COMMITS, STATE)
         others = [out.name for out in self.outputs if out.name not in self.output_topics]
         return Target(TargetKind.COMMITS, (others or self.output_topics)[-1])
 
@@ -230,13 +246,28 @@ def may_have_dead_letters(topic: str, reference: History, options: CheckOptions)
     return bool(has_others) and is_small and topic not in options.input_topics
 
 
+def _may_be_table_of_letters(output: str, reference: History, options: CheckOptions) -> bool:
+    """Whether a table gets few rows without faults, and none of them changes. A table with the last
+    record of each key is small too."""
+    rows = reference.results[output]
+    values = {row.value for row in rows if not row.is_removed}
+    all_rows = [row for reading in reference.readings for row in reading.get(output, [])]
+    only_grows = all(row.value in values for row in all_rows)
+    return len(reference.results) > 1 and len(rows) < len(options.inputs) / 2 and only_grows
+
+
 def _usual_letters(options: CheckOptions, reference: History) -> dict[str, set[Line]]:
-    """Return the small topics in which each record names an input record."""
+    """Return the small topics and tables in which each result names an input record."""
+    tables = {
+        output: rows
+        for output, rows in reference.results.items()
+        if is_table(output) and _may_be_table_of_letters(output, reference, options)
+    }
     usual = {}
-    for topic, letters in reference.dead_letters.items():
-        matches = match_dead_letters(letters, options.inputs)
+    for output, letters in (reference.dead_letters | tables).items():
+        matches = match_dead_letters(letters, options.inputs, are_words_enough=output not in tables)
         if letters and not matches.unclear:
-            usual[topic] = matches.named
+            usual[output] = matches.named
     return usual
 
 
@@ -250,7 +281,7 @@ def dirty_database_error() -> Unhealthy:
 
 
 def _can_hide_losses(output: ExpectedOutput, options: CheckOptions) -> bool:
-    has_few_rows = output.name == STATE and len(output.results) < len(options.inputs)
+    has_few_rows = is_in_database(output.name) and len(output.results) < len(options.inputs)
     is_overwritten = output.by_last_value or bool(output.trends) or has_few_rows
     has_equal_elements = output.if_batched and not output.if_batched.has_distinct_results
     return is_overwritten or not output.has_distinct_results or bool(has_equal_elements)
@@ -259,15 +290,64 @@ def _can_hide_losses(output: ExpectedOutput, options: CheckOptions) -> bool:
 def _expected_outputs(options: CheckOptions, references: Sequence[History]) -> list[ExpectedOutput]:
     first = references[0]
     names = sorted({name for run in references for name in run.results if run.results[name]})
+    names = [name for name in names if not why_table_is_left_out(name, options, references)]
     _check_outputs_have_results(options, first, names)
     ignored = {field for name in options.ignore for field in _ignored_fields(name, first)}
+    tables = {name: table for run in reversed(references) for name, table in run.tables.items()}
+    all_results = [run.results for run in references]
+    database = learn_database(tables, all_results, early_results(first), ignored)
     outputs = []
     for name in names:
-        output = _expected_output(name, options, references, ignored)
+        if is_table(name):
+            output = _expected_table(name, database, references, ignored)
+        else:
+            output = _expected_output(name, options, references, ignored)
         if name == STATE:
             _check_database_was_clean(output, references)
         outputs.append(_with_learned_row_trends(output, references))
     return outputs
+
+
+def why_table_is_left_out(
+    output: str, options: CheckOptions, references: Sequence[History]
+) -> Literal["ignored", "no-input"] | None:
+    """Return None for an output that is compared. A tool for migrations fills its table at the
+    program's start, with times and durations that may be equal in the references by chance."""
+    if not is_table(output):
+        return None
+    if output.removeprefix(TABLE) in options.ignore:
+        return "ignored"
+    is_unchanged = all(
+        run.results.get(output, []) == run.initial_tables.get(output, []) for run in references
+    )
+    return "no-input" if is_unchanged else None
+
+
+def _expected_table(
+    name: str, database: Database, references: Sequence[History], ignored: set[str]
+) -> ExpectedOutput:
+    initial_rows = removed_rows(name, [reading for run in references for reading in run.readings])
+    runs = [database.rows_of(name, run.results, initial_rows) for run in references]
+    output = infer_expected_output(
+        name, runs, by_last_value=False, may_have_order=False, ignored=ignored
+    )
+    # A field of rows that the references delete is compared too.
+    only_initial = {field for row in initial_rows for field in row.fields} - ignored
+    stable = output.stable | only_initial.difference(output.varying)
+    rules = database.rules[name]
+    keys = [
+        key
+        for key in rules.table.key_fields
+        if stable.issuperset(key) and is_key_of(output.results, key)
+    ]
+    return replace(
+        output,
+        stable=stable,
+        varying=sorted({*output.varying, *rules.own_ids}),
+        database=database,
+        initial_rows=initial_rows,
+        key=keys[0] if keys else [],
+    )
 
 
 def _expected_output(
@@ -311,7 +391,7 @@ def _check_outputs_have_results(options: CheckOptions, first: History, names: li
     if empty or not names:
         hint = "--settle 30s if results come late"
         if not options.has_state:
-            hint += ", or --state COMMAND if they are in a database"
+            hint += ", or --postgres NAME or --state COMMAND if they are in a database"
         why = "it has processed its input without writing anything, so there is nothing to compare"
         raise Unhealthy(what, why, hint)
 
@@ -335,10 +415,10 @@ def _with_learned_row_trends(
 ) -> ExpectedOutput:
     if output.by_last_value:
         return with_row_trends(output, [output.results_in(references[0].results)])
-    if output.name != STATE:
+    if not is_in_database(output.name):
         return output
     by_portion = sorted(references, key=lambda run: len(run.events_of(InputGiven)[0].lines))
-    return with_row_trends(output, [early_results(run).get(STATE, []) for run in by_portion])
+    return with_row_trends(output, [output.results_in(early_results(run)) for run in by_portion])
 
 
 def _ignored_fields(name: str, first: History) -> set[str]:

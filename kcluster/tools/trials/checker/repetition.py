@@ -19,6 +19,7 @@ from collections.abc import Collection, Sequence
 
 import msgspec
 
+from kcluster.tools.trials.checker.agreed_values import has_digit, is_set
 from kcluster.tools.trials.checker.expected_output import ExpectedOutput
 from kcluster.tools.trials.checker.results import ResultRecord, change_direction
 
@@ -36,11 +37,18 @@ class Repetition(msgspec.Struct, frozen=True, kw_only=True):
     """For each number among these fields: 1 if it can grow, and -1 if it can shrink."""
     guarded_fields: frozenset[str] = frozenset()
     """The totals that a record which comes again does not change, but a repeated request does."""
+    renewed_fields: frozenset[str] = frozenset()
+    """The fields to which it has given a value that no result had before, such as a time."""
     replaces_results: bool = False
     """Whether it has changed results, and has not only added some."""
 
     def gives(self, result: ResultRecord, field: str) -> bool:
         return (field, result.fields.get(field)) in self.values
+
+    def fills(self, expected: ResultRecord, result: ResultRecord, field: str) -> bool:
+        """Whether a field has gone from empty to set, as `updated_at` does in an upsert."""
+        was_empty = not is_set(expected.fields.get(field))
+        return field in self.renewed_fields and was_empty and has_digit(result.fields.get(field))
 
     def extends(self, expected: ResultRecord, result: ResultRecord, field: str) -> bool:
         """Whether a text that a repetition changes has all expected words in their order, and some
@@ -67,7 +75,8 @@ def learn_repetition(output: ExpectedOutput, repeated: Readings, growing: Readin
         for field in growing_fields.intersection(result.fields)
         if result.number(field) is not None
     }
-    fields = repeated_fields | totals
+    renewed_fields = _renewed_fields(once, twice, repeated_fields | output.agreed.set_fields)
+    fields = repeated_fields | totals | renewed_fields
     directions: dict[str, set[int]] = {}
     for readings in (repeated, growing):
         for field, direction in _movements(output, readings, fields):
@@ -75,13 +84,27 @@ def learn_repetition(output: ExpectedOutput, repeated: Readings, growing: Readin
     for field, seen in directions.items():
         if (trend := output.trends.get(field)) is not None:
             seen.update([trend] if trend else [1, -1])
+    replaced_values = {result.value for result in once} - {result.value for result in twice}
     return Repetition(
         fields=frozenset(fields),
         values=frozenset(_values_of(changed, repeated_fields)),
         directions=directions,
         guarded_fields=frozenset(totals - repeated_fields),
-        replaces_results=bool(output.subtract(once, twice)),
+        renewed_fields=frozenset(renewed_fields),
+        replaces_results=bool(output.subtract(once, twice) or (renewed_fields and replaced_values)),
     )
+
+
+def _renewed_fields(
+    once: list[ResultRecord], twice: list[ResultRecord], fields: set[str]
+) -> set[str]:
+    known = {item for result in once for item in result.fields.items() if item[0] in fields}
+    return {
+        field
+        for result in twice
+        for field, text in result.fields.items()
+        if field in fields and (field, text) not in known and has_digit(text)
+    }
 
 
 def _values_of(results: list[ResultRecord], fields: set[str]) -> set[tuple[str, str | None]]:
@@ -109,15 +132,16 @@ def _changed_fields(
     if not originals:
         return set(output.stable)
     results = [*originals, *changed]
-    holders: dict[str, list[int]] = {}
+    holders: dict[str, dict[int, str]] = {}
     for index, result in enumerate(results):
-        for field, _ in output.compared_fields(result):
-            holders.setdefault(field, []).append(index)
+        for field, text in output.compared_fields(result):
+            holders.setdefault(field, {})[index] = text
 
-    def priority(field: str) -> tuple[bool, int, str]:
-        texts = [results[i].fields[field] for i in holders[field] if i < len(originals)]
+    def priority(field: str) -> tuple[bool, bool, int, str]:
+        texts = [text for index, text in holders[field].items() if index < len(originals)]
         value_count = len(set(texts)) + (len(texts) < len(originals))
-        return field != "key" and field in output.trends, -value_count, field
+        is_changing = field != "key" and field in output.trends
+        return field not in output.key, is_changing, -value_count, field
 
     # Results of one group are equal in all fields that stay. A field stays if each group with a
     # changed result keeps an original when the results that have the field move to finer groups.
@@ -128,8 +152,8 @@ def _changed_fields(
     for field in sorted(holders, key=priority):
         finer: dict[tuple[int, str], int] = {}
         moves = {
-            index: finer.setdefault((groups[index], results[index].fields[field]), next(numbers))
-            for index in holders[field]
+            index: finer.setdefault((groups[index], text), next(numbers))
+            for index, text in holders[field].items()
         }
         changes: Counter[tuple[int, bool]] = Counter()
         for index, group in moves.items():
@@ -163,7 +187,7 @@ def _movements(
         (field, direction)
         for old_rows, new_rows in itertools.pairwise(map(by_row, readings if fields else ()))
         for row in old_rows.keys() & new_rows.keys()
-        for field in old_rows[row].fields
+        for field in output.differing_fields(old_rows[row], new_rows[row])
         if field in fields
         if (direction := change_direction(old_rows[row], new_rows[row], field))
     }

@@ -17,10 +17,13 @@ import math
 import re
 import sys
 import zlib
-from collections.abc import Container, Iterable, Mapping
-from typing import Any, Final
+from collections import Counter
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from typing import Any, Final, TypeVar
 
 import msgspec
+
+T = TypeVar("T")
 
 STATE: Final = "the state"
 """The name of the output that the command of `--state` prints."""
@@ -105,19 +108,39 @@ class ResultRecord(msgspec.Struct, frozen=True, omit_defaults=True, dict=True):
 
     def fingerprint(self, names: frozenset[str]) -> Fingerprint:
         """Return the fingerprint of the fields with these names. The last one is remembered."""
-        last_names, fingerprint = self._last_fingerprint[0]
-        if names is not last_names:
-            fingerprint = fingerprint_of(item for item in self.fields.items() if item[0] in names)
-            self._last_fingerprint[0] = names, fingerprint
-        return fingerprint
+        return self.remember(
+            "fingerprint",
+            names,
+            lambda: fingerprint_of(item for item in self.fields.items() if item[0] in names),
+        )
+
+    def with_fields(self, texts: Mapping[str, str | None]) -> ResultRecord:
+        """Return the result with other texts in some fields. None leaves a field out."""
+        if not texts:
+            return self
+        result: ResultRecord
+        last_texts, result = self._remembered.get("with_fields", (None, self))
+        if texts != last_texts:
+            fields = {name: text for name, text in (self.fields | dict(texts)).items() if text}
+            result = msgspec.structs.replace(self, fields=fields)
+            self._remembered["with_fields"] = texts, result
+        return result
+
+    def remember(self, subject: str, rule: object, compute: Callable[[], T]) -> T:
+        """Return what `compute` gives. It is not called again while the rule is the same object."""
+        last: tuple[object, T] | None = self._remembered.get(subject)
+        if last is None or last[0] is not rule:
+            last = rule, compute()
+            self._remembered[subject] = last
+        return last[1]
 
     def fingerprint_without(self, names: Container[str]) -> Fingerprint:
         """Return the fingerprint of all fields except those with these names."""
         return fingerprint_of(item for item in self.fields.items() if item[0] not in names)
 
     @functools.cached_property
-    def _last_fingerprint(self) -> list[tuple[frozenset[str] | None, Fingerprint]]:
-        return [(None, b"")]
+    def _remembered(self) -> dict[str, Any]:
+        return {}
 
     def number(self, field: str) -> float | None:
         """Return the value of a field if it is a finite number, and otherwise None."""
@@ -244,6 +267,21 @@ def change_direction(old: ResultRecord, new: ResultRecord, field: str) -> int:
     if before is None or after is None or before == after:
         return 0
     return 1 if after > before else -1
+
+
+def varying_fields(runs: Sequence[list[ResultRecord]], *, with_keys: bool) -> set[str]:
+    """Return the fields that do not have the same values in all runs, in any order."""
+    varying: set[str] = set()
+    for other in runs[1:]:
+        # The hashes of equal values cancel each other, and need less memory than the values.
+        balances: Counter[str] = Counter()
+        for sign, results in ((1, runs[0]), (-1, other)):
+            for result in results:
+                prefix = repr(result.key) if with_keys else ""
+                for field, text in result.fields.items():
+                    balances[field] += sign * hash(prefix + text)
+        varying.update(field for field, balance in balances.items() if balance)
+    return varying
 
 
 def words_of(text: str) -> set[str]:

@@ -9,10 +9,12 @@ from __future__ import annotations
 import dataclasses
 import functools
 import itertools
+import math
 from collections.abc import Sequence
 
 import msgspec
 
+from kcluster.tools.trials.checker.account import Reason
 from kcluster.tools.trials.checker.batch_inference import has_other_batches
 from kcluster.tools.trials.checker.comparison import (
     Comparison,
@@ -36,13 +38,13 @@ from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.profile import Profile, early_results, whole_references
 from kcluster.tools.trials.checker.repetition import Repetition, learn_repetition
 from kcluster.tools.trials.checker.results import (
-    STATE,
     FindingKind,
     ResultRecord,
     Results,
     last_values,
     words_of,
 )
+from kcluster.tools.trials.checker.tables import is_in_database, removed_rows
 from kcluster.tools.trials.checker.waiting import Completeness
 
 
@@ -114,6 +116,10 @@ class RunComparison:
             has_other_batches(output, output.results_in(run.results)) for run in runs
         ):
             output = output.if_batched
+        if output.database:
+            readings = [reading for run in runs for reading in run.readings]
+            initial_rows = removed_rows(output.name, readings)
+            output = msgspec.structs.replace(output, initial_rows=initial_rows)
         return output.with_results(output.results_in(allowed))
 
     def _evidence(
@@ -123,7 +129,10 @@ class RunComparison:
         ledger = self.ledger
         of_required = output.results_in(self._results_without_faults(required_lines))
         required = output.with_results(of_required).results
-        before = output.final_results(self._results_without_faults(self._before or ()))
+        before = []
+        if self._before is not None:
+            before = output.final_results(self._results_without_faults(self._before))
+        failed_count = self._history.failed_request_count
         with_aborted = output.final_results(self._profile.first.results) if ledger.forbidden else []
         # These pairs of references may show further fields that later input changes.
         trends = dict(output.trends)
@@ -145,8 +154,24 @@ class RunComparison:
             repetition=self._repetition(output),
             has_abandoned_request=self._history.has_abandoned_request,
             has_cause_for_repetition=self._has_cause_for_repetition(),
+            constants=frozenset() if failed_count == 0 else self._constants(output, results),
+            failed_request_count=math.inf if failed_count is None else failed_count,
             known_words=lambda: self._known_words,
         )
+
+    def _constants(self, output: ExpectedOutput, results: list[ResultRecord]) -> set[str]:
+        """Return the fields that have one number in all that the references have ever shown of an
+        output, and another value in some of the `results`."""
+        if not output.results:
+            return set()
+        first = output.results[0]
+        names = {name for name in first.fields if first.number(name) is not None} & output.stable
+        names &= _fields_with_other_values(first, names, results)
+        ordinary = (run for run in self._references if run.question is None)
+        for reading in (reading for run in ordinary for reading in run.readings):
+            if names:
+                names -= _fields_with_other_values(first, names, output.results_in(reading))
+        return names - _fields_with_other_values(first, names, output.initial_rows)
 
     def _numbers_of_single_record(self) -> set[float]:
         if self._before is None:
@@ -158,8 +183,8 @@ class RunComparison:
         return {number for number in numbers if number is not None}
 
     def _removes_rows(self, output: ExpectedOutput) -> bool:
-        """Whether a reference has had a row of the state that it lacks at its end."""
-        return output.name == STATE and any(
+        """Whether a reference has had a row in a database that it lacks at its end."""
+        return is_in_database(output.name) and any(
             output.subtract(output.results_in(early_results(run)), output.results_in(run.results))
             for run in whole_references(self._references)
         )
@@ -226,8 +251,7 @@ class RunComparison:
             for record in self._profile.options.inputs
         ]
         for reference in self._references:
-            readings = [event.results for event in reference.events_of(ResultsRead)]
-            for reading in (reference.results, *readings):
+            for reading in reference.readings:
                 results += itertools.chain(*reading.values())
         texts = {text for result in results for text in result.fields.values()}
         return {word for text in texts for word in words_of(text)}
@@ -246,7 +270,7 @@ class RunComparison:
         """
         output_results = output.results_in(results)
         earlier = output.results_in(self._history.earlier_results)
-        if earlier and output.name not in self._profile.covering:
+        if self._history.earlier_results and output.name not in self._profile.covering:
             surplus = output.subtract(output_results, output.results)
             old_surplus = output.subtract(earlier, output.results)
             new_surplus = output.subtract(surplus, old_surplus)
@@ -257,10 +281,16 @@ class RunComparison:
             expected_counts = output.count_by_fields(output.results)
             carried = [row for row in carried if output.fingerprint(row) in expected_counts]
             output_results = output.subtract(output_results[::-1], carried)[::-1]
-        if output.name in self._profile.usual_letters:
-            letters = set(map(output.fingerprint, output.batching.split(self.ledger.letters)))
+        if letters := output.batching.split(self.ledger.letters.get(output.name, [])):
+            texts = {(letter.key, letter.value) for letter in letters}
+            # A second letter for the same record names no further record, and is no result either.
+            left_out = {
+                output.fingerprint(result)
+                for result in output_results
+                if (result.key, result.value) in texts
+            }
             output_results = [
-                result for result in output_results if output.fingerprint(result) not in letters
+                result for result in output_results if output.fingerprint(result) not in left_out
             ]
         return output_results
 
@@ -340,8 +370,11 @@ class RunComparison:
     def open_question(self) -> Question | None:
         """Return what the program has to be asked before the run's remainder is final."""
         accounts = [comparison.account for comparison in self.compare(self._history.results)]
+        # A count that a repetition has raised would pass for a count of attempts.
+        reasons = {entry.reason for account in accounts for entry in account.entries}
+        has_unexplained = any(account.unexplained for account in accounts)
         is_asked: dict[Question, bool] = {
-            "repetition": any(account.unexplained for account in accounts),
+            "repetition": has_unexplained or Reason.RETRIED in reasons,
             "later part": any(account.unexplained and account.missing for account in accounts),
         }
         questions = (question for question in is_asked if is_asked[question])
@@ -387,6 +420,18 @@ class RunComparison:
         """Whether later records have followed the record of a fault point, and may have overwritten
         that record's results."""
         return bool(self._trial.point_fault and self._before is None and self._profile.covering)
+
+
+def _fields_with_other_values(
+    result: ResultRecord, names: set[str], others: list[ResultRecord]
+) -> set[str]:
+    return {
+        name
+        for name in names
+        if any(
+            other.fields.get(name, result.fields[name]) != result.fields[name] for other in others
+        )
+    }
 
 
 def _has_all(output: ExpectedOutput, results: Results, expected: Results) -> bool:

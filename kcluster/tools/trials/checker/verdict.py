@@ -25,9 +25,11 @@ from kcluster.tools.trials.checker.profile import (
     is_library_topic,
     learn_profile,
     result_topics,
+    why_table_is_left_out,
 )
 from kcluster.tools.trials.checker.results import FindingKind
 from kcluster.tools.trials.checker.scenarios import NAMES, Trial
+from kcluster.tools.trials.checker.tables import is_table
 from kcluster.tools.trials.report import (
     DependencyReport,
     OutputReport,
@@ -205,7 +207,7 @@ def _describe_program(
         for output in profile.outputs
     ]
     first = profile.first
-    uncompared = list(_uncompared_topics(all_runs, profile))
+    uncompared = [*_uncompared_topics(all_runs, profile), *_uncompared_tables(histories, profile)]
     return replace(
         report,
         groups=first.groups,
@@ -237,3 +239,15 @@ def _uncompared_topics(runs: Sequence[History], profile: Profile) -> Iterator[Un
             yield UncomparedTopic(topic, "no-reference")
     for topic in sorted(first.unknown_topics - first.partition_counts.keys()):
         yield UncomparedTopic(topic, "missing")
+
+
+def _uncompared_tables(histories: Histories, profile: Profile) -> Iterator[UncomparedTopic]:
+    """Yield each table in which any run has left a change, and that is not compared."""
+    runs = [*histories.references, *histories.trials]
+    changed = {name for run in runs for name, rows in run.results.items() if rows}
+    for name in sorted(filter(is_table, changed - profile.database_outputs)):
+        reason = why_table_is_left_out(name, profile.options, histories.references[:2])
+        is_only_under_faults = reason != "ignored" and not profile.first.results.get(name)
+        yield UncomparedTopic(
+            name, "no-reference" if is_only_under_faults or not reason else reason
+        )

@@ -18,4 +18,7 @@ connections       connects to the server, and explains why that fails
 source_checks     refuses a source that cannot be copied, or whose copy would not be isolated
 properties        gives a copy the privileges and the settings of the source
 ownership         marks the copies, and drops only databases with that mark
+table_reader      reads what a run has changed in its copy
+difference        finds the rows in which one table differs between two copies
+catalog           reads the tables, keys and sequences of a database, and parses its values
 """

@@ -13,8 +13,9 @@ from kcluster.tools.chaos.reports.escaping import escape_text
 from kcluster.tools.trials.checker.expected_output import FIELDS_NAMED
 from kcluster.tools.trials.checker.fault_points import BREAK, REGISTRY
 from kcluster.tools.trials.checker.history import STOPPED
-from kcluster.tools.trials.checker.results import STATE, FindingKind
+from kcluster.tools.trials.checker.results import FindingKind
 from kcluster.tools.trials.checker.scenarios import Requirement
+from kcluster.tools.trials.checker.tables import is_in_database
 from kcluster.tools.trials.report import (
     OutputReport,
     PointReport,
@@ -49,6 +50,8 @@ UNCOMPARED: Final = {
     "lookup": "the program's writes to the lookup {} were not compared",
     "missing": "the program asks for {}, which does not exist",
     "no-reference": "the program writes to {} only under faults, so that was not compared",
+    "ignored": "--ignore leaves out {}",
+    "no-input": "no input changes {}, so that was not compared",
 }
 """The words for each reason why a topic is not compared."""
 
@@ -157,8 +160,12 @@ def describe_coverage(report: Report) -> Iterator[str]:
 
 
 def _output_topics(report: Report) -> list[OutputReport]:
-    others = {STATE, *(dependency.name for dependency in report.dependencies)}
-    return [output for output in report.outputs if output.name not in others]
+    sinks = {dependency.name for dependency in report.dependencies}
+    return [
+        output
+        for output in report.outputs
+        if output.name not in sinks and not is_in_database(output.name)
+    ]
 
 
 def list_covered(report: Report) -> list[str]:
@@ -182,7 +189,7 @@ def list_gaps(report: Report) -> list[str]:
     untried = [dependency.name for dependency in report.dependencies if not dependency.failed_in]
     gaps += [f"{name} was not tried" for name in untried]
     outputs = {output.name for output in report.outputs}
-    if STATE in outputs and not set(failed) - {*outputs, REGISTRY}:
+    if any(map(is_in_database, outputs)) and not set(failed) - {*outputs, REGISTRY}:
         gaps.append("the database never failed")
     else:
         other = "other database or" if failed else "database or other"

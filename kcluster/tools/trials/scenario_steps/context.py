@@ -27,10 +27,9 @@ from kcluster.tools.trials.checker.history import (
 )
 from kcluster.tools.trials.checker.ledger import build_ledger
 from kcluster.tools.trials.checker.profile import Profile
-from kcluster.tools.trials.checker.results import STATE
 from kcluster.tools.trials.checker.scenarios import Trial
 from kcluster.tools.trials.checker.waiting import Status
-from kcluster.tools.trials.finishing import dead_letter_topics, read_dead_letters
+from kcluster.tools.trials.finishing import dead_letter_topics
 from kcluster.tools.trials.run import BLOCKED_STATE_S, QUIET_S, ProgramRun
 from kcluster.tools.trials.trial_planning import InputPhases
 
@@ -215,15 +214,15 @@ class TrialContext(msgspec.Struct, kw_only=True):
         run = self.run
         if run.pace.commits is CommitExtent.NONE or run.progress.extent is not CommitExtent.NONE:
             names = [output.name for output in self.profile.outputs]
-            results = {name: run.results_so_far(name, state_timeout_s) for name in names}
-            run.record(ResultsRead, results=results)
+            run.record(ResultsRead, results=run.results_so_far(names, state_timeout_s))
 
     def read_state_before_resuming(self) -> None:
-        """Record the state before an old instance goes on with its writes. The checker then sees
-        which rows were right until that instance wrote an old value."""
-        if self.run.plan.state:
-            state = self.run.results_so_far(STATE, BLOCKED_STATE_S)
-            self.run.record(OldInstanceResumes, results={STATE: state})
+        """Record the databases before an old instance goes on with its writes. The checker then
+        sees which rows were right until that instance wrote an old value."""
+        run = self.run
+        if run.has_database:
+            results = run.results_so_far(run.state_outputs, BLOCKED_STATE_S)
+            run.record(OldInstanceResumes, results=results)
 
     def await_giving_up(self, count_attempts: Callable[[], int | None], patience: Patience) -> None:
         """Wait until the program gives up a write that is refused: until it has committed all input
@@ -233,7 +232,9 @@ class TrialContext(msgspec.Struct, kw_only=True):
 
         A commit alone is not enough, because it may be that of earlier records, and because the
         relay of an outbox retries after the commit. If tries cannot be seen, only the second try of
-        the trial assumes that there are some. The first shows an ignored failure much sooner."""
+        the trial assumes that there are some. The first shows an ignored failure much sooner.
+
+        A letter in a topic that the program reads itself announces a further try."""
         run = self.run
         begun_s = attempted_s = time.monotonic()
         attempt_count = letter_count = 0
@@ -246,16 +247,21 @@ class TrialContext(msgspec.Struct, kw_only=True):
             if (seen_count or 0) > attempt_count or (seen_count is None and self.is_second_try):
                 attempt_count = seen_count or 0
                 attempted_s = now_s
-            topics = dead_letter_topics(run, self.profile)
-            if (count := sum(run.history.written[topic] for topic in topics)) > letter_count:
+            topics = set(dead_letter_topics(run, self.profile))
+            retry_topics = topics & run.history.read_topics
+            count = sum(run.history.written[topic] for topic in topics - retry_topics)
+            if count > letter_count:
                 letter_count = count
-                run.history.dead_letters = read_dead_letters(run, self.profile)
+                run.history.dead_letters = {
+                    topic: run.read_unconsumed(topic) for topic in topics - retry_topics
+                }
                 if build_ledger(run.history, self.profile).dead_lettered:
                     return True
             # A pause of an exponential backoff is about as long as all earlier pauses together.
             pause_s = now_s - attempted_s
             has_stopped = pause_s > attempted_s - begun_s + 2 * run.plan.settle
-            if has_stopped and (run.is_all_committed or run.has_exited_orderly):
+            is_done = run.is_all_committed or run.has_exited_orderly
+            if has_stopped and is_done and not any(map(run.read_unconsumed, retry_topics)):
                 may_be_too_short = seen_count is None
                 return True
             is_used_up = patience.is_used_up(now_s - begun_s, attempt_count, pause_s)
@@ -287,9 +293,11 @@ def inject_faults(
 ) -> Iterator[list[InjectedFault]]:
     """Inject a fault of requests for each set of options, until the end of the `with` block."""
     with contextlib.ExitStack() as stack:
-        yield [
+        faults = [
             stack.enter_context(run.cluster.fault.request(**options)) for options in fault_options
         ]
+        yield faults
+        run.count_failed_requests(count_hits(faults))
 
 
 def count_hits(faults: list[InjectedFault]) -> int:

@@ -173,6 +173,7 @@ def kill_leader(context: TrialContext) -> None:
         records = pluralize(count_unreplicated(), "unreplicated record")
         run.note(f"the leader of {context.failing_partitions} is killed with {records}")
         cluster.kill(old)
+    run.count_failed_requests(None)
     cluster.wait_for_leader(moved[0])
     cluster.start(old)
     run.note("the follower leads, and the old leader is back")

@@ -50,6 +50,7 @@ def kill_all_brokers(context: TrialContext) -> None:
         run.recorder.observe_clients()
         for broker in cluster._own_admin.cluster().brokers:
             cluster.kill(broker.id)
+    run.count_failed_requests(None)
     run.note(f"all brokers are killed, and stay down for {OUTAGE_S} s")
     run.sleep_until(never, OUTAGE_S, "the end of the outage")
     cluster.start()
@@ -78,6 +79,7 @@ def keep_broker_down(context: TrialContext, choose: Callable[[TrialContext], int
         _check_others_can_take_over(run, broker)
         run.recorder.observe_clients()
         run.cluster.kill(broker)
+    run.count_failed_requests(None)
     run.note(f"broker {broker}, the {context.trial.scenario.variant}, is killed and stays down")
     for partition in run.recorder.ends:
         run.cluster.wait_for_leader(partition)

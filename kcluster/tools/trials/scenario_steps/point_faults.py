@@ -78,9 +78,7 @@ def _may_have_skipped_record(context: TrialContext) -> bool:
     run.wait(lambda: run.is_all_committed, context.commit_limit_s, "a commit")
     if run.is_all_committed or run.progress.has_crashed:
         return False
-    run.history.results = {
-        out.name: run.results_so_far(out.name) for out in context.profile.outputs
-    }
+    run.history.results = run.results_so_far(out.name for out in context.profile.outputs)
     run.history.dead_letters = read_dead_letters(run, context.profile)
     comparison = RunComparison(run.history, context.profile, run.setup.histories.references)
     return comparison.shortfall().missing_count > 0
@@ -93,6 +91,7 @@ def _fail_in_relay(context: TrialContext, fault: PointFault) -> Iterator[HitCoun
     selector = RequestSelector(fault.point, is_repeated=is_repeated)
     with relay.inject_failure(_RELAY_FAILURES[fault.failure], selector=selector):
         yield lambda: relay.hit_count
+        context.run.count_failed_requests(relay.hit_count)
         relay.reset_connections(only_held=True)
 
 

@@ -12,7 +12,7 @@ from typing import Any, Final
 from kcluster.cluster.faults import InjectedFault
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.checker.fault_points import REGISTRY, TargetKind
-from kcluster.tools.trials.checker.results import STATE
+from kcluster.tools.trials.checker.results import Results
 from kcluster.tools.trials.relay import RelayFailure
 from kcluster.tools.trials.run import BLOCKED_STATE_S
 from kcluster.tools.trials.scenario_steps.break_and_repair import break_then_repair
@@ -24,7 +24,7 @@ from kcluster.tools.trials.scenario_steps.context import (
 
 LOCKED_MIN_S: Final = 2
 LOCKED_FACTOR: Final = 5
-"""A command of `--state` that takes this many times as long as before, and at least LOCKED_MIN_S,
+"""A read of a database that takes this many times as long as before, and at least LOCKED_MIN_S,
 waits for a lock of the program. The program cannot release it while its response is held."""
 
 
@@ -185,6 +185,7 @@ class RelayTarget(FaultTarget):
             self._context.await_fault(lambda: self._relay.hit_count, reason)
             run.note(text.format(self._name))
             yield
+            run.count_failed_requests(self.count_attempts())
             if failure in (Failure.DROP, Failure.HOLD_RESPONSE):
                 self._relay.reset_connections(only_held=True)
 
@@ -195,17 +196,22 @@ class RelayTarget(FaultTarget):
         dependency has no results, return None, so that its very first response fails.
         """
         run = self._run
-        output = self._name if self._name in run.dependencies.sinks else STATE
-        has_results = output in self._context.profile.first.results and self._name != REGISTRY
-        if self._context.is_second_try or not has_results:
+        outputs = self._context.profile.database_outputs
+        if self._name in run.dependencies.sinks:
+            outputs = {self._name}
+        if self._context.is_second_try or not outputs or self._name == REGISTRY:
             return None
+
+        def of_outputs(results: Results) -> Results:
+            return {name: results.get(name, []) for name in outputs}
+
         begun_s = time.monotonic()
-        before = run.results_so_far(output)
+        before = of_outputs(run.results_so_far(outputs))
         timeout_s = max(LOCKED_FACTOR * (time.monotonic() - begun_s), LOCKED_MIN_S)
 
         def have_results_changed() -> bool:
             try:
-                return run.read_results(output, timeout_s) != before
+                return of_outputs(run.read_results(outputs, timeout_s)) != before
             except Unhealthy:
                 return False
 
@@ -244,6 +250,7 @@ class _Commands(FaultTarget):
     def fail(self, failure: Failure) -> Iterator[None]:
         with contextlib.ExitStack() as self._breakage:
             self._breakage.enter_context(break_then_repair(self._run))
+            self._run.count_failed_requests(None)
             self._run.send_input(self._context.phases.under)
             if failure is Failure.HOLD:
                 self.await_early_commit()  # By then, a write has met the break.
