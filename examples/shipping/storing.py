@@ -1,10 +1,9 @@
 """A service that stores each order in PostgreSQL. It has a bug that `kcluster test-app` finds: it
 only logs an INSERT that fails, and then commits the order.
 
-export DATABASE_URL='postgresql://localhost/shop_{run}'
-kcluster test-app --input orders=orders.jsonl --dependency DATABASE_URL \\
-    --reset 'dropdb --if-exists shop_{run} && createdb shop_{run}' \\
-    --state 'psql "$DATABASE_URL" -Atc "select id, item from orders"' -- python storing.py
+createdb shop
+export DATABASE_URL=postgresql://localhost/shop
+kcluster test-app --input orders=orders.jsonl --postgres DATABASE_URL -- python storing.py
 """
 
 from __future__ import annotations
