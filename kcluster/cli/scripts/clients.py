@@ -34,6 +34,7 @@ API_TIMEOUT: Final = "default.api.timeout.ms"
 API_TIMEOUT_MS: Final = 60_000
 """The default of Java's `AdminClientConfig`."""
 
+FOR_EVER_MS: Final = 1 << 50
 RECONNECT_S: Final = 0.2
 LOOPBACK_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 SECURITY_PREFIXES: Final = ("security.", "ssl.", "sasl.", "config.providers")
@@ -44,15 +45,39 @@ class ClusterElsewhere(NotRunning):
 
 
 @dataclass(frozen=True, slots=True)
+class ClientProperties:
+    """Reads the properties of a client as strictly as Java's `ConfigDef`."""
+
+    given: Mapping[str, str]
+
+    def number(self, name: str, default: int, minimum: int = 0) -> int:
+        if name not in self.given:
+            return default
+        number = parse_integer(self.given[name], name)
+        if number < minimum:
+            raise InvalidInput(f"{name} cannot be {number}", f"it must be at least {minimum}")
+        return min(number, FOR_EVER_MS)
+
+    def choice(self, name: str, default: str, choices: Collection[str]) -> str:
+        text = self.given.get(name, default)
+        if text not in choices:
+            why = f"it must be one of {', '.join(filter(None, choices))}"
+            raise InvalidInput(f"{name} cannot be {text!r}", why)
+        return text
+
+    def flag(self, name: str, *, default: bool) -> bool:
+        text = self.given.get(name, str(default))
+        if text.lower() not in ("true", "false"):
+            raise InvalidInput(f"{name} cannot be {text!r}", "it must be true or false")
+        return text.lower() == "true"
+
+
+@dataclass(frozen=True, slots=True)
 class ClientConfig:
     bootstrap: str
     security: ClientSecurity | None
     properties: Mapping[str, str]
     """The given properties that the script applies itself."""
-
-    def integer(self, name: str, default: int) -> int:
-        text = self.properties.get(name)
-        return default if text is None else parse_integer(text, name)
 
     def connect(self, timeout_ms: int | None) -> Transport:
         """Connect to a broker. Like Java's clients, this waits for one to listen, because scripts
@@ -128,7 +153,7 @@ def open_admin(arguments: Arguments, timeout_ms: int | None = None) -> Admin:
     applied = ("client.id", API_TIMEOUT) if timeout_ms is None else ("client.id",)
     config = read_client_config(arguments, applied=applied)
     if timeout_ms is None:
-        timeout_ms = config.integer(API_TIMEOUT, API_TIMEOUT_MS)
+        timeout_ms = ClientProperties(config.properties).number(API_TIMEOUT, API_TIMEOUT_MS)
     target = ConnectionTarget(config.connect(timeout_ms))
     return connect_admin(target, timeout_ms, client_id=config.properties.get("client.id"))
 

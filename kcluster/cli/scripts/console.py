@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import signal
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
 from typing import Final
 
 from kcluster.basics.signals import ENDING_SIGNALS
 from kcluster.cli.framework import output
 from kcluster.cli.framework.signal_handlers import handle_signals
-from kcluster.cli.scripts.script import parse_integer
+from kcluster.cli.scripts.script import Option
 from kcluster.errors import InvalidInput
 
-FOR_EVER_MS: Final = 1 << 50
 NO_JAVA: Final = "kcluster runs no Java classes"
+
+COMMAND_PROPERTY: Final = Option(
+    "--command-property NAME=VALUE",
+    "A property of the client. It replaces that of --command-config.",
+    is_repeatable=True,
+)
 
 
 class Signalled(KeyboardInterrupt):
@@ -34,34 +38,6 @@ def raise_on_signals() -> AbstractContextManager[None]:
 
     numbers = [number for number in ENDING_SIGNALS if signal.getsignal(number) != signal.SIG_IGN]
     return handle_signals(numbers, raise_signalled)
-
-
-@dataclass(frozen=True, slots=True)
-class ClientProperties:
-    """Reads the properties of a client as strictly as Java's `ConfigDef`."""
-
-    given: Mapping[str, str]
-
-    def number(self, name: str, default: int, minimum: int = 0) -> int:
-        if name not in self.given:
-            return default
-        number = parse_integer(self.given[name], name)
-        if number < minimum:
-            raise InvalidInput(f"{name} cannot be {number}", f"it must be at least {minimum}")
-        return min(number, FOR_EVER_MS)
-
-    def choice(self, name: str, default: str, choices: Collection[str]) -> str:
-        text = self.given.get(name, default)
-        if text not in choices:
-            why = f"it must be one of {', '.join(filter(None, choices))}"
-            raise InvalidInput(f"{name} cannot be {text!r}", why)
-        return text
-
-    def flag(self, name: str, *, default: bool) -> bool:
-        text = self.given.get(name, str(default))
-        if text.lower() not in ("true", "false"):
-            raise InvalidInput(f"{name} cannot be {text!r}", "it must be true or false")
-        return text.lower() == "true"
 
 
 def with_defaults(given: Mapping[str, str], defaults: Mapping[str, str], of: str) -> dict[str, str]:

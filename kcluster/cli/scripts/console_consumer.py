@@ -19,15 +19,16 @@ from kcluster.cli.framework import output
 from kcluster.cli.scripts.clients import (
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
+    FOR_EVER_MS,
     ClientConfig,
+    ClientProperties,
     ClusterElsewhere,
     read_client_config,
     read_properties_file,
 )
 from kcluster.cli.scripts.console import (
-    FOR_EVER_MS,
+    COMMAND_PROPERTY,
     NO_JAVA,
-    ClientProperties,
     Signalled,
     raise_on_signals,
 )
@@ -385,12 +386,7 @@ SCRIPT: Final = Script(
             " aborted and open transactions.",
         ),
         replace(COMMAND_CONFIG, old_names=("--consumer.config",)),
-        Option(
-            "--command-property NAME=VALUE",
-            "A property of the client. It replaces that of --command-config.",
-            old_names=("--consumer-property",),
-            is_repeatable=True,
-        ),
+        replace(COMMAND_PROPERTY, old_names=("--consumer-property",)),
         Option("--formatter CLASS", "Only Kafka's default, DefaultMessageFormatter, is supported."),
         Option("--formatter-config FILE", "A file with properties of the formatter."),
         Option(

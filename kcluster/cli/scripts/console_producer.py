@@ -17,15 +17,16 @@ from kcluster.cli.framework import output
 from kcluster.cli.scripts.clients import (
     BOOTSTRAP_SERVER_OR_BROKER_LIST,
     COMMAND_CONFIG,
+    FOR_EVER_MS,
     ClientConfig,
+    ClientProperties,
     ClusterElsewhere,
     read_client_config,
     read_properties_file,
 )
 from kcluster.cli.scripts.console import (
-    FOR_EVER_MS,
+    COMMAND_PROPERTY,
     NO_JAVA,
-    ClientProperties,
     Signalled,
     raise_on_signals,
 )
@@ -303,12 +304,7 @@ SCRIPT: Final = Script(
         BOOTSTRAP_SERVER_OR_BROKER_LIST,
         Option("--topic NAME", "The topic. This option is required."),
         replace(COMMAND_CONFIG, old_names=("--producer.config",)),
-        Option(
-            "--command-property NAME=VALUE",
-            "A property of the client. It replaces that of --command-config.",
-            old_names=("--producer-property",),
-            is_repeatable=True,
-        ),
+        replace(COMMAND_PROPERTY, old_names=("--producer-property",)),
         Option("--reader-config FILE", "A file with properties of the reader."),
         Option(
             "--reader-property NAME=VALUE",
