@@ -41,7 +41,6 @@ failed_start      explains why a program does not work without a fault
 open_transactions watches or aborts the transactions that the program has left open
 recorder          writes the history of a run
 topic_results     reads the results in topics
-table_results     reads the results in the tables of --postgres
 result_pool       keeps equal results of all runs in memory only once
 program_instance  one instance of the program, with its directory and its output
 feeders           give the program its input, through topics or a command, and see what it has
@@ -52,11 +51,9 @@ dependency_options
                   reads the options that name a dependency, and checks its address
 dependency_addresses/
                   finds the host, the port and the passwords in the address of a dependency
-postgres/         gives each run a copy of the user's PostgreSQL database
+postgres/         gives each run a copy of the user's PostgreSQL database, and reads its tables
 secret_mask       hides passwords and other secrets in what is printed or stored
 relay             the TCP relay to a dependency, which holds, resets or refuses on demand
-postgres_connection
-                  leads a connection of PostgreSQL to a copy, and gives its statements errors
 request_shapes    tells the requests to a dependency apart
 request_selector  picks the request of a fault point, and its repetitions
 http_sink         the HTTP service of --http-sink, whose requests are results

@@ -34,7 +34,7 @@ from kcluster.tools.trials.dependency_options import (
 from kcluster.tools.trials.http_sink import HttpSink
 from kcluster.tools.trials.plan import RUN_NUMBER, TrialPlan
 from kcluster.tools.trials.postgres.option import with_copiers
-from kcluster.tools.trials.postgres_connection import DatabaseRedirect
+from kcluster.tools.trials.postgres.redirect import DatabaseRedirect
 from kcluster.tools.trials.relay import TcpRelay
 from kcluster.tools.trials.secret_mask import SecretMask, find_secrets
 

@@ -3,7 +3,7 @@
 A failure of all requests needs no protocol: a *request* is then any bytes that the program sends,
 and a *response* any bytes that it gets. So it also works with TLS. To fail only one request, the
 relay tells them apart by their shapes. It listens on loopback, and connects to one address.
-`postgres_connection` has all that the relay changes in the bytes of a connection.
+Only `postgres/redirect.py` and `postgres/sql_errors.py` change the bytes of a connection.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ import msgspec
 
 from kcluster.basics import open_files
 from kcluster.tools.trials.dependency_addresses import LOOPBACK, DependencyAddress
-from kcluster.tools.trials.postgres_connection import (
+from kcluster.tools.trials.postgres.redirect import (
     DatabaseRedirect,
     Redirector,
     RedirectRefusal,
-    SqlErrorInjector,
 )
+from kcluster.tools.trials.postgres.sql_errors import SqlErrorInjector
 from kcluster.tools.trials.request_selector import RequestSelector
 from kcluster.tools.trials.request_shapes import RequestShape, ShapeReader, Statement
 

@@ -45,11 +45,11 @@ from kcluster.tools.trials.failed_start import Observations, explain_failed_star
 from kcluster.tools.trials.feeders import CommandFeeder, Feeder, Item, TopicFeeder
 from kcluster.tools.trials.open_transactions import OpenTransactions
 from kcluster.tools.trials.plan import TrialPlan
+from kcluster.tools.trials.postgres.table_results import TableResults
 from kcluster.tools.trials.program_instance import ProgramInstance
 from kcluster.tools.trials.recorder import Recorder
 from kcluster.tools.trials.schemas import SchemaCodec
 from kcluster.tools.trials.shared_setup import SharedSetup
-from kcluster.tools.trials.table_results import TableResults
 from kcluster.tools.trials.topic_results import TopicResults
 
 POLL_S: Final = 0.15

@@ -14,7 +14,7 @@ from psycopg.pq import TransactionStatus
 
 from kcluster.tools.trials.checker.fault_points import FaultPoint, Target, TargetKind
 from kcluster.tools.trials.dependency_addresses import parse_address
-from kcluster.tools.trials.postgres_connection import DatabaseRedirect
+from kcluster.tools.trials.postgres.redirect import DatabaseRedirect
 from kcluster.tools.trials.relay import RelayFailure, TcpRelay
 from kcluster.tools.trials.request_selector import RequestSelector
 from kcluster.tools.trials.request_shapes.postgres_statements import read_statement
@@ -198,6 +198,23 @@ def test_each_statement_fails_as_on_the_server_and_can_be_retried(
             assert (relay.hit_count, relay.has_abandoned_request) == (1, False)
             assert stored_ids(postgres, databases.copy) == [11, 12]
             connection.execute("delete from orders")
+
+
+@pytest.mark.parametrize("has_savepoint", [False, True])
+def test_a_write_that_is_rolled_back_and_not_repeated_is_abandoned(
+    databases, relay, has_savepoint
+) -> None:
+    with connect(relay, databases.database) as connection, failing(relay, INSERT):
+        connection.execute("update orders set id = 0")
+        if has_savepoint:
+            connection.execute("savepoint before_insert")
+        with pytest.raises(psycopg.errors.DeadlockDetected):
+            connection.execute(INSERT, [1])
+        connection.execute("rollback to before_insert" if has_savepoint else "rollback")
+        connection.execute(INSERT, [1])
+        assert relay.has_abandoned_request is not has_savepoint
+        connection.execute("update orders set id = 0")
+        assert not relay.has_abandoned_request
 
 
 def test_a_lasting_error_hits_each_attempt_and_spares_earlier_statements(databases, relay) -> None:

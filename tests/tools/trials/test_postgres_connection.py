@@ -7,13 +7,14 @@ import random
 
 import pytest
 
-from kcluster.tools.trials import postgres_connection
-from kcluster.tools.trials.postgres_connection import (
+from kcluster.tools.trials.postgres import redirect as redirect_module
+from kcluster.tools.trials.postgres import sql_errors
+from kcluster.tools.trials.postgres.redirect import (
     DatabaseRedirect,
     Redirector,
     RedirectRefusal,
-    SqlErrorInjector,
 )
+from kcluster.tools.trials.postgres.sql_errors import SqlErrorInjector
 from kcluster.tools.trials.request_shapes.postgres_statements import (
     Role,
     find_outside_action,
@@ -143,7 +144,7 @@ def test_no_byte_of_a_refused_statement_reaches_the_server(bad) -> None:
 
 
 def test_sql_is_refused_where_it_cannot_be_checked(monkeypatch) -> None:
-    monkeypatch.setattr(postgres_connection, "STATEMENT_BYTES_MAX", 100)
+    monkeypatch.setattr(redirect_module, "STATEMENT_BYTES_MAX", 100)
     assert redirect(STARTUP + query("x" * 99))[2] is None
     assert "more than the relay checks" in redirect(STARTUP + query("x" * 100))[2]
     assert "not version 3" in redirect(STARTUP + b"Q\0\0\0\3")[2]
@@ -260,7 +261,7 @@ def test_the_statements_of_a_query_run_up_to_the_one_that_fails() -> None:
 def test_the_client_sees_nothing_of_the_rollback_of_a_commit(requests, own, added, marker) -> None:
     failure = error(f"kcluster_fails_this_commit_{marker}")
     later = READY + completed("SELECT 0")
-    expected = own + postgres_connection._SERIALIZATION_FAILURE + later
+    expected = own + sql_errors._SERIALIZATION_FAILURE + later
     for seed in range(200):
         assert inject("COMMIT", requests, own + added + failure + later, seed=seed)[2] == expected
 
@@ -278,7 +279,7 @@ def test_a_statement_counts_when_it_begins_to_run() -> None:
 
 
 def test_a_query_that_is_too_long_passes(monkeypatch) -> None:
-    monkeypatch.setattr(postgres_connection, "STATEMENT_BYTES_MAX", 100)
+    monkeypatch.setattr(sql_errors, "STATEMENT_BYTES_MAX", 100)
     requests = query("delete from t".ljust(100))
     assert inject("DELETE", requests)[1] == requests
     assert b"kcluster" in inject("DELETE", query("delete from t".ljust(99)))[1]

@@ -9,6 +9,9 @@ from typing import Final, NamedTuple
 
 HEADER_BYTES: Final = 5
 """A message begins with its kind and its length. The length counts itself, but not the kind."""
+STATEMENT_BYTES_MAX: Final = 64 << 20
+"""The relay buffers this much of the body of a Query or a Parse. A redirect refuses a longer
+one, and a longer Query gets no SQL error."""
 
 
 class Piece(NamedTuple):
@@ -71,6 +74,14 @@ class MessageSplitter:
         data = bytes(self._unread[:size])
         del self._unread[:size]
         return data
+
+
+def sql_of(message: Piece) -> bytes:
+    """Return the SQL of a Query, or of a Parse, in which the name of the statement comes first."""
+    body = message.body
+    if message.kind == b"P":
+        body = body.partition(b"\0")[2]
+    return body.partition(b"\0")[0]
 
 
 def build_message(kind: bytes, body: bytes) -> bytes:
