@@ -329,7 +329,9 @@ class Program:
             for size in (len(self.lines) // 5, len(self.lines) // 2)
         ]
         for reference in self.references:
-            reference.tables = {table.output: table for table in self.tables}
+            reference.tables = {
+                table.output: table for table in self.tables if table.output in reference.results
+            }
 
     @property
     def options_for_checker(self) -> CheckOptions:

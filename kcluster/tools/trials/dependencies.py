@@ -244,6 +244,13 @@ class DependencyRelays(contextlib.ExitStack[bool | None]):
         for name, relay in self.relays.items():
             if relay.requests:
                 yield Target(TargetKind.HTTP if relay.is_http else TargetKind.TCP, name)
+            elif copier := self._relayed[name].copier:
+                raise Unhealthy(
+                    f"the program has sent nothing to {name} without a fault",
+                    "it does not take its address from there, so it may have written to the real"
+                    f" database {copier.source.name}; check that before you try again",
+                    "the variables that it reads; they have to override its config and .env files",
+                )
             elif port_variable := self._relayed[name].port_variable:
                 raise Unhealthy(
                     f"the program has sent nothing to {name} without a fault",

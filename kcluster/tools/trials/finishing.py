@@ -92,7 +92,7 @@ def read_dead_letters(run: ProgramRun, profile: Profile) -> Results:
 
     Nobody will read a record again that the program has consumed itself, as from a retry topic.
     """
-    used = profile.first.results.keys() - profile.usual_letters.keys()
+    used = (profile.first.results.keys() | profile.database_outputs) - profile.usual_letters.keys()
     letters = {
         output: [row for row in rows if not row.is_removed]
         for output, rows in run.history.results.items()

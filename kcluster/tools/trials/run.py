@@ -273,9 +273,10 @@ class ProgramRun:
         self.release_start_slot()
         if why_not:
             raise self.failure_error(why_not)
-        self.history.initial_tables = self.results_so_far(self.state_outputs)
+        results = self.results_so_far(self.state_outputs)
+        self.history.tables_at_start = self.tables.tables
         if self.plan.state:
-            self.history.initial_state = self.history.initial_tables.pop(STATE)
+            self.history.initial_state = results[STATE]
             for first in self.setup.histories.references[:1]:
                 if len(self.history.initial_state) != len(first.initial_state):
                     raise dirty_database_error()

@@ -73,10 +73,14 @@ class Sweep(msgspec.Struct, frozen=True):
         points: dict[object, FaultPoint] = {}
         for record in trace.records:
             for point in self.path_of(record):
-                is_due = self.failure in _FAILURES_IN_BATCHES or not point.is_in_batch
-                if is_due and self.covers(point.target):
+                if self._is_due_at(point) and self.covers(point.target):
                     points.setdefault(point.identity, point)
         return list(points.values())
+
+    def _is_due_at(self, point: FaultPoint) -> bool:
+        if self.failure is PointFailure.SQL_ERROR_ALWAYS:
+            return point.is_rare or not point.is_in_batch
+        return self.failure in _FAILURES_IN_BATCHES or not point.is_in_batch
 
     def trial_at(self, point: FaultPoint) -> Trial:
         """Return a trial with the point's fault.

@@ -127,6 +127,15 @@ def describe_gaps(trace: Trace) -> list[str]:
         for name, verbs in sorted(trace.uncovered_statements.items())
         if verbs
     ]
+    rare = {
+        f"{point.name or 'a request'} to {point.target.name}" for point in points if point.is_rare
+    }
+    if rare:
+        gaps.append(
+            f"only some records cause {join_with_and(sorted(rare))}, so that got only a few faults,"
+            " and the other requests of these records got none; to test them all, put such a record"
+            " right after the first fifth of the input"
+        )
     repetitive = {point.target.name for point in points if point.equal_count > OCCURRENCES_MAX}
     gaps += [
         f"of equal requests of a record to {name}, only the first {OCCURRENCES_MAX} failed"

@@ -11,10 +11,12 @@ import uuid
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
+import msgspec
 import pytest
 
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.checker.tables import TABLE, ForeignKey, Table
+from tests.support.waiting import wait_until
 
 psycopg = pytest.importorskip("psycopg")
 
@@ -142,7 +144,9 @@ def test_a_read_equals_the_difference_of_two_dumps(start, seed, monkeypatch):
             assert multiset(new) == now - multiset(rows), table
             assert multiset(removed) == multiset(rows) - now, table
         assert found.keys() <= before.keys()
-        assert run.read() == found
+        again = run.read()
+        # The server's statistics may show only now that a table without a difference was written.
+        assert dict.fromkeys(again, ([], [])) | found == again
 
     for step in range(120):
         table = chance.choice(tables)
@@ -339,7 +343,25 @@ def test_keys_are_described(start):
         keys=[["c", "b"], ["c"], ["b"]],
         foreign_keys=[ForeignKey(["a"], "shop.accounts", ["id"])],
     )
-    assert run.reader.tables == {table.output: table}
+    assert msgspec.structs.replace(run.reader.tables[table.output], stamp=0) == table
+
+
+def test_the_stamp_shows_a_write_that_leaves_the_rows_as_they_were(start):
+    run = start("CREATE TABLE locks (id int, is_held bool); INSERT INTO locks VALUES (1, false)")
+    stamps = []
+    for statement in ("UPDATE locks SET id = 1", "SELECT 1", "UPDATE locks SET id = 1"):
+        run.execute(statement)
+        assert run.read() == {"locks": ([], [])}
+        stamps.append(run.reader.tables["table locks"].stamp)
+    assert stamps[0] == stamps[1] != stamps[2]
+
+
+def test_rows_that_come_and_go_in_free_space_count_as_a_write(start):
+    run = start("CREATE TABLE outbox (id int); INSERT INTO outbox VALUES (1); DELETE FROM outbox")
+    assert run.read() == {}
+    run.execute("INSERT INTO outbox VALUES (2); DELETE FROM outbox")
+    run.program.close()  # A session reports its statistics at its end, at the latest.
+    wait_until(lambda: run.read() == {"outbox": ([], [])})
 
 
 def test_a_column_is_generated_only_if_its_sequence_has_given_the_values(start):

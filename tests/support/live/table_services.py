@@ -7,6 +7,7 @@ A service exits without a commit when its handler raises an error.
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import sys
@@ -241,6 +242,31 @@ def takes_ids_like_an_orm(order):
 @service
 def fills_serial_from_input(order):
     execute("insert into invoices values (%(id)s, 1) on conflict do nothing", order)
+
+
+def block_and_release(order, execute_last):
+    execute("update accounts set total = 0 where customer = %(customer)s", order)
+    execute(INSERT, order)
+    execute_last("update accounts set total = 1000 where customer = %(customer)s", order)
+
+
+@service
+def releases(order):
+    block_and_release(order, execute)
+
+
+@service
+def loses_release(order):
+    block_and_release(order, ignoring_errors)
+
+
+@service
+def skips_rare_statement(order):
+    execute(INSERT, order)
+    for _ in range(3 if order["id"] > 155 else 0):
+        with contextlib.suppress(psycopg.errors.DeadlockDetected):
+            execute("insert into invoices values (%(id)s, 1) on conflict do nothing", order)
+            break
 
 
 def count_attempts(order, repeats_all):

@@ -179,6 +179,7 @@ def test_a_server_on_another_machine_has_to_be_named(host: str, export) -> None:
         {"OTHER": '{"dsn": "host=localhost dbname=shop"}'},
         {"DB_HOST": "localhost", "DB_NAME": "shop"},
         {"OTHER_HOST": "localhost", "OTHER_PORT": "5432", "OTHER_NAME": "shop"},
+        {"WRITE_URL": "postgresql://ann@localhost:5432", "WRITE_DB": "shop"},
     ],
 )
 def test_a_second_variable_with_the_database_is_refused(variables: dict, export) -> None:
@@ -195,6 +196,7 @@ def test_a_second_variable_with_the_database_is_refused(variables: dict, export)
         {"OTHER": "mysql://localhost/shop"},
         {"OTHER": "shop", "POSTGRES_DB": "shop", "BRANCH": "feature/shop"},
         {"OTHER_HOST": "localhost", "OTHER_PORT": "8080", "OTHER_NAME": "shop"},
+        {"ADMIN_URL": "postgresql://ann@localhost:5432", "POSTGRES_DB": "shop"},
         {"APP_HOST": "0.0.0.0", "APP_NAME": "shop"},
         {"PGHOST": "localhost", "PGPORT": "5432", "PGDATABASE": "shop"},
     ],
@@ -227,6 +229,10 @@ def test_an_address_that_the_shell_has_put_into_a_command_is_refused() -> None:
     assert "--reset has the address" in refusal(reset=f"psql {URL} -c 'TRUNCATE orders'")
     assert "program has the address" in refusal(program=["app", f"--database={URL}"])
     assert parse(reset="psql $DATABASE_URL -c 'TRUNCATE orders'")
+    assert "program has the address" in refusal(program=["app", "--port", "5432", "--dbname=shop"])
+    assert "program has the address" in refusal(program=["app", "localhost:5432/shop"])
+    assert parse(program=["app", "--port", "8080", "--group", "shop"])
+    assert parse(program=["app", "--group", "shop", f"--other={URL}_test"])
 
 
 @pytest.mark.parametrize(

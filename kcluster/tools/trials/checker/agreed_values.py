@@ -1,6 +1,7 @@
 """What the references agree on in the fields that vary. That much of these fields is compared.
 
 - A time varies, but the same results have one in each reference. So they have to have one.
+- A time that a row had before the run is the same in each run. So a lost update of it shows.
 - A field may vary in only one *kind* of result. When `--state` prints two tables, the third column
   may be a time in one, and a balance in the other. The balances are then compared.
 """
@@ -21,6 +22,9 @@ SET: Final = "*"
 
 KIND_VALUES_MAX: Final = 4
 """A field with at most this many values, such as `type`, may say of which kind a record is."""
+
+RARE_CHARACTERS: Final = 10
+"""A value of at least this length, such as a time, does not come again by chance."""
 
 _EMPTY: Final = frozenset({"", "None", "NULL", "\\\\N", "[]", "{}"})
 """The texts of fields without a value, in JSON and as psql, mysql and COPY print them."""
@@ -59,6 +63,8 @@ class AgreedValues(msgspec.Struct, frozen=True, kw_only=True):
 
     set_fields: frozenset[str] = frozenset()
     """The fields that are set in the same results in each reference."""
+    old_values: frozenset[tuple[str, str]] = frozenset()
+    """The fields of initial rows with their values, which no run would write by chance."""
     places: frozenset[_Place] = frozenset()
     """The places at which the references also have the same values."""
     stable: frozenset[str] = frozenset()
@@ -73,8 +79,7 @@ class AgreedValues(msgspec.Struct, frozen=True, kw_only=True):
             if name not in self.set_fields or not is_set(text):
                 continue
             is_agreed = kind is not None and (name, form_of(text), kind) in self.places
-            # A row that a table had before the run has the same values in each run.
-            yield name, text if is_agreed or result.is_removed else SET
+            yield name, text if is_agreed or (name, text) in self.old_values else SET
 
     def kind_of(self, result: ResultRecord) -> Fingerprint:
         return fingerprint_of(
@@ -84,9 +89,17 @@ class AgreedValues(msgspec.Struct, frozen=True, kw_only=True):
         )
 
 
-def learn_agreed_values(runs: Runs, *, stable: frozenset[str], varying: Set[str]) -> AgreedValues:
+def learn_agreed_values(
+    runs: Runs, *, stable: frozenset[str], varying: Set[str], initial_rows: Sequence[ResultRecord]
+) -> AgreedValues:
     """Learn from references whose results are equal in the `stable` fields."""
-    candidates = AgreedValues(set_fields=frozenset(varying))
+    old_values = frozenset(
+        (name, text)
+        for row in initial_rows
+        for name, text in row.fields.items()
+        if name in varying and len(text) >= RARE_CHARACTERS
+    )
+    candidates = AgreedValues(set_fields=frozenset(varying), old_values=old_values)
     disagreed: set[str] = set()
     for other in runs[1:]:
         # The hashes of equal values cancel each other, and need less memory than the values.
@@ -100,7 +113,10 @@ def learn_agreed_values(runs: Runs, *, stable: frozenset[str], varying: Set[str]
     set_fields = frozenset(varying - disagreed)
     if not set_fields:
         return AgreedValues()
-    agreed = AgreedValues(set_fields=set_fields, stable=stable, labels=_labels(runs[0], stable))
+    labels = _labels(runs[0], stable)
+    agreed = AgreedValues(
+        set_fields=set_fields, old_values=old_values, stable=stable, labels=labels
+    )
     return msgspec.structs.replace(agreed, places=_agreed_places(runs, agreed))
 
 

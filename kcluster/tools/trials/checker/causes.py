@@ -143,7 +143,8 @@ COMMIT_BEFORE_RESPONSE: Final = FindingCause(
 _RETRY: Final = "retry without a limit, exit without a commit, or write to a dead-letter topic"
 IGNORED_FAILURE: Final = FindingCause(
     "input is committed although its request to the dependency has failed or timed out",
-    f"commit only after the request has succeeded, and when it fails, {_RETRY}",
+    "commit only after the request has succeeded, and never past a record whose request has failed;"
+    f" when it fails, {_RETRY}",
     Change.COMMIT_AFTER_WORK,
     is_of_reader=True,
 )

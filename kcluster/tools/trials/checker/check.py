@@ -61,8 +61,8 @@ class _Assessment(NamedTuple):
 
 
 NO_EFFECT: Final = (
-    "all results came in spite of the failure, so none of that input's results depends on it; if"
-    " the program stores results there, --postgres or --state has to read them"
+    "all results came in spite of the failure, so none of that input's results depends on it, as"
+    " with a health check, a cache, or a table that is not compared"
 )
 
 

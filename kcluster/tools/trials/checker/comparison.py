@@ -105,7 +105,7 @@ def _explain_remainder(account: Account, evidence: Evidence) -> Iterator[Mismatc
     further = (result for others in unexplained.values() for result in reversed(others))
     for index, result in enumerate(further):
         # A row that the input should have deleted shows a loss.
-        was_to_go = output.fingerprint(result) in output.earlier
+        was_to_go = output.fingerprint(result) in output.earlier or evidence.ends_empty
         if was_to_go or evidence.is_from_before_the_record(result):
             yield Mismatch(FindingKind.LOST, f"{result.text} is still there", is_missing=True)
             continue

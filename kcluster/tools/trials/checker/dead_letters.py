@@ -83,8 +83,11 @@ def find_letters_among(
     """Return the dead letters among the results of a run. `output` has the results of all input.
 
     A half-finished result must not pass for a letter. So a letter has a shape that no result of the
-    references has, and the whole value of a record that none of these results has.
+    references has, and the whole value of a record that none of these results has. A row in a
+    table that the program empties without faults, such as an outbox, is unfinished work.
     """
+    if not output.results:
+        return []
     unusual = [
         result
         for result in output.subtract(results, output.results)

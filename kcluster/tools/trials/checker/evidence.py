@@ -50,6 +50,12 @@ class Evidence:
     def with_optional(self) -> list[ResultRecord]:
         return self.output.results if self.optional_count else []
 
+    @property
+    def ends_empty(self) -> bool:
+        """Whether the output is a table in which the program leaves no new row without faults."""
+        rows = self.output.results
+        return bool(self.output.database) and all(row.is_removed for row in rows)
+
     def row_of(self, result: ResultRecord) -> object:
         """Return a value that is equal for all versions of a row."""
         if self.output.by_last_value:

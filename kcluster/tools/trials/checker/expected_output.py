@@ -90,6 +90,8 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """The database, if the output is one of its tables."""
     initial_rows: list[ResultRecord] = []
     """The rows that the table has before a run, and that some run changes or deletes."""
+    ignored: frozenset[str] = frozenset()
+    """The fields of the table that `--ignore` names."""
     key: list[str] = []
     """The fields of a unique key of the table, if one can be compared."""
 
@@ -160,6 +162,17 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     def with_results(self, results: list[ResultRecord]) -> ExpectedOutput:
         """Return this output with the results that a reference run has for another input."""
         return replace(self, results=last_values(results) if self.by_last_value else results)
+
+    def with_initial_rows(self, rows: list[ResultRecord]) -> ExpectedOutput:
+        """Return this table with the initial rows that some runs have changed. A field that only
+        these rows have is compared too, as in a table that the references leave as it was."""
+        fields = {field for row in rows for field in row.fields} - {*self.varying, *self.ignored}
+        if fields <= self.stable:
+            return replace(self, initial_rows=rows)
+        # The fingerprints that results remember belong to the old `agreed`.
+        return replace(
+            self, initial_rows=rows, stable=self.stable | fields, agreed=replace(self.agreed)
+        )
 
     def final_results(self, by_output: Results) -> list[ResultRecord]:
         """Return the results that a run has in this output, without overwritten values."""
@@ -252,6 +265,7 @@ def infer_expected_output(
     by_last_value: bool,
     may_have_order: bool,
     ignored: Set[str] = frozenset(),
+    initial_rows: Sequence[ResultRecord] = (),
 ) -> ExpectedOutput:
     """Work out from the runs without faults which fields of an output to compare, and how.
 
@@ -275,7 +289,9 @@ def infer_expected_output(
         output: ExpectedOutput, runs: Sequence[list[ResultRecord]]
     ) -> ExpectedOutput:
         varying = set(output.varying) - ignored
-        agreed = learn_agreed_values(runs, stable=output.stable, varying=varying)
+        agreed = learn_agreed_values(
+            runs, stable=output.stable, varying=varying, initial_rows=initial_rows
+        )
         output = replace(output, agreed=agreed)
         # The references may agree on each of two fields, and combine them in other ways.
         return (

@@ -74,6 +74,11 @@ class FaultPoint(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.target, request, self.occurrence, self.is_in_batch
 
     @property
+    def is_rare(self) -> bool:
+        """Whether no traced record has caused the request, but only some of many records."""
+        return self.is_in_batch and self.occurrence == 1
+
+    @property
     def sends_data_later(self) -> bool:
         """Whether the first response to the request only asks for its data, as that to COPY FROM
         STDIN of PostgreSQL or to LOAD DATA LOCAL of MySQL does."""

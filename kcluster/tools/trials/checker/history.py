@@ -245,10 +245,10 @@ class History(msgspec.Struct, kw_only=True, omit_defaults=True):
     and committed."""
     initial_state: list[ResultRecord] = []
     """What the command of `--state` has printed before any input."""
-    initial_tables: Results = {}
-    """What the program has written to tables before any input."""
     tables: dict[str, Table] = {}
     """The tables that the program has written to in a run without faults, by their output."""
+    tables_at_start: dict[str, Table] = {}
+    """Like `tables`, but before the program had any input."""
     failed_request_count: int | None = 0
     """How many requests have met a fault; None if nobody could count them."""
     has_abandoned_request: bool = False

@@ -289,11 +289,13 @@ def _can_hide_losses(output: ExpectedOutput, options: CheckOptions) -> bool:
 
 def _expected_outputs(options: CheckOptions, references: Sequence[History]) -> list[ExpectedOutput]:
     first = references[0]
-    names = sorted({name for run in references for name in run.results if run.results[name]})
-    names = [name for name in names if not why_table_is_left_out(name, options, references)]
-    _check_outputs_have_results(options, first, names)
-    ignored = {field for name in options.ignore for field in _ignored_fields(name, first)}
+    # A table that the program empties again, such as an outbox, has to end empty in each run.
     tables = {name: table for run in reversed(references) for name, table in run.tables.items()}
+    with_results = {name for run in references for name in run.results if run.results[name]}
+    names = sorted(with_results | tables.keys())
+    names = [name for name in names if not why_table_is_left_out(name, options, references)]
+    _check_outputs_have_results(options, first, [name for name in names if name in with_results])
+    ignored = {field for name in options.ignore for field in _ignored_fields(name, first)}
     all_results = [run.results for run in references]
     database = learn_database(tables, all_results, early_results(first), ignored)
     outputs = []
@@ -318,7 +320,10 @@ def why_table_is_left_out(
     if output.removeprefix(TABLE) in options.ignore:
         return "ignored"
     is_unchanged = all(
-        run.results.get(output, []) == run.initial_tables.get(output, []) for run in references
+        output in run.tables_at_start
+        and output in run.tables
+        and run.tables_at_start[output].stamp == run.tables[output].stamp
+        for run in references
     )
     return "no-input" if is_unchanged else None
 
@@ -329,25 +334,27 @@ def _expected_table(
     initial_rows = removed_rows(name, [reading for run in references for reading in run.readings])
     runs = [database.rows_of(name, run.results, initial_rows) for run in references]
     output = infer_expected_output(
-        name, runs, by_last_value=False, may_have_order=False, ignored=ignored
+        name,
+        runs,
+        by_last_value=False,
+        may_have_order=False,
+        ignored=ignored,
+        initial_rows=initial_rows,
     )
-    # A field of rows that the references delete is compared too.
-    only_initial = {field for row in initial_rows for field in row.fields} - ignored
-    stable = output.stable | only_initial.difference(output.varying)
     rules = database.rules[name]
+    output = replace(
+        output,
+        varying=sorted({*output.varying, *rules.own_ids}),
+        database=database,
+        ignored=frozenset(ignored),
+    )
+    output = output.with_initial_rows(initial_rows)
     keys = [
         key
         for key in rules.table.key_fields
-        if stable.issuperset(key) and is_key_of(output.results, key)
+        if {*output.varying, *ignored}.isdisjoint(key) and is_key_of(output.results, key)
     ]
-    return replace(
-        output,
-        stable=stable,
-        varying=sorted({*output.varying, *rules.own_ids}),
-        database=database,
-        initial_rows=initial_rows,
-        key=keys[0] if keys else [],
-    )
+    return replace(output, key=keys[0] if keys else [])
 
 
 def _expected_output(

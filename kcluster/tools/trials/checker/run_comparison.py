@@ -119,7 +119,7 @@ class RunComparison:
         if output.database:
             readings = [reading for run in runs for reading in run.readings]
             initial_rows = removed_rows(output.name, readings)
-            output = msgspec.structs.replace(output, initial_rows=initial_rows)
+            output = output.with_initial_rows(initial_rows)
         return output.with_results(output.results_in(allowed))
 
     def _evidence(

@@ -53,6 +53,8 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
     foreign_keys: list[ForeignKey] = []
     generated: list[str] = []
     """The columns to which the database has given the next number of a sequence in each new row."""
+    stamp: int = 0
+    """A number that changes with each write to the table, even if its rows stay as they were."""
 
     @property
     def output(self) -> str:

@@ -247,7 +247,4 @@ def _uncompared_tables(histories: Histories, profile: Profile) -> Iterator[Uncom
     changed = {name for run in runs for name, rows in run.results.items() if rows}
     for name in sorted(filter(is_table, changed - profile.database_outputs)):
         reason = why_table_is_left_out(name, profile.options, histories.references[:2])
-        is_only_under_faults = reason != "ignored" and not profile.first.results.get(name)
-        yield UncomparedTopic(
-            name, "no-reference" if is_only_under_faults or not reason else reason
-        )
+        yield UncomparedTopic(name, reason or "no-reference")

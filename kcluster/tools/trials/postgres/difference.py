@@ -34,6 +34,12 @@ class HeapScan(NamedTuple):
     size_bytes: int
     stamp: int | None
     """The stamp is None if the heap has no rows."""
+    has_inserts: bool = False
+
+    @property
+    def number(self) -> int:
+        """A number that changes with the stamp and with the size."""
+        return self.size_bytes + (self.stamp or 0)
 
 
 class _Page(NamedTuple):

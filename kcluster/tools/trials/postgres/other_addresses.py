@@ -20,6 +20,7 @@ from kcluster.tools.trials.dependency_addresses.postgres import (
 from kcluster.tools.trials.postgres.source import SourceDatabase, database_beside
 
 _URL_IN_TEXT: Final = re.compile(r"""(?:jdbc:)?postgres(?:ql)?(?:\+\w+)?://[^\s"';]*""")
+_PART: Final = re.compile(r"""[^\s=:/@,;"']+""")
 _QUOTED: Final = re.compile(r"""(?<=")[^"]*(?=")|(?<=')[^']*(?=')""")
 _HOST_VARIABLE: Final = re.compile(r"(?i)(?P<prefix>\w+?)(HOSTNAME|HOST|SERVER)")
 _DATABASE_PREFIX: Final = re.compile(r"(?i)DB|DATABASE|PG|POSTGRES|SQL")
@@ -40,6 +41,8 @@ def check_variables(source: SourceDatabase, led_variables: Collection[str]) -> N
             raise InvalidInput(what, _WHY, f"--postgres {name} as well, or unset {name}")
         if any(_names_source(address, source) for address in _addresses_in(value)):
             raise InvalidInput(what, _WHY, f"remove the address from {name}")
+        if _is_server_beside_name(source, name, value):
+            raise InvalidInput(what, _WHY, f"--postgres {name} as well, or unset {name}")
         match = _HOST_VARIABLE.fullmatch(name)
         if not match or name == "PGHOST" or database_beside(match["prefix"]) != source.name:
             continue
@@ -51,11 +54,24 @@ def check_variables(source: SourceDatabase, led_variables: Collection[str]) -> N
             raise InvalidInput(what, _WHY, hint)
 
 
+def _is_server_beside_name(source: SourceDatabase, name: str, value: str) -> bool:
+    """Whether a variable such as WRITE_URL has the source's server, and WRITE_DB its name."""
+    address = read_postgres_address(value)
+    if address is None or address.database or "://" not in value:
+        return False
+    is_named = database_beside(name[: name.rfind("_") + 1]) == source.name
+    return is_named and any(_is_server(source, *pair) for pair in address.endpoints)
+
+
 def check_texts(source: SourceDatabase, texts: Mapping[str, Collection[str]]) -> None:
     """Raises InvalidInput if the address of the source stands in the words of the program or in a
     command. The keys of `texts` say where the words are from."""
     for place, words in texts.items():
-        if any(_names_source(address, source) for word in words for address in _addresses_in(word)):
+        addresses = [address for word in words for address in _addresses_in(word)]
+        has_address = any(_names_source(address, source) for address in addresses)
+        # The parts may also stand apart, as in `--port 5432 --dbname shop`.
+        has_parts = {str(source.port), source.name} <= set(_PART.findall(" ".join(words)))
+        if has_address or (has_parts and not addresses):
             raise InvalidInput(
                 f"{place} has the address of {source.title}",
                 _WHY,

@@ -37,7 +37,7 @@ _FALSE_VALUES: Final = (b"false", b"off", b"no", b"0")
 """With these values of the parameter `replication`, a connection is an ordinary one:
 postgresql.org/docs/current/protocol-replication.html"""
 
-_USE_DEPENDENCY: Final = "use --dependency with --state and --reset in place of --postgres"
+_USE_DEPENDENCY: Final = "give a database for tests to --dependency, with --state and --reset"
 
 
 class DatabaseRedirect(msgspec.Struct, frozen=True, kw_only=True):

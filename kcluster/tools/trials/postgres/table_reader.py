@@ -280,6 +280,7 @@ class TableReader:
                 keys=relation.keys,
                 foreign_keys=relation.foreign_keys,
                 generated=generated,
+                stamp=sum(scans[heap.file].number for heap in relation.heaps) % 2**63,
             )
             tables[table.output] = table
             results[table.output] = list(records)
@@ -289,7 +290,8 @@ class TableReader:
     def _is_written(
         self, relation: Relation, origin: Relation | None, scans: dict[HeapFile, HeapScan]
     ) -> bool:
-        """A heap that has only shrunk is not written, because a vacuum does that."""
+        """A heap that has only shrunk is not written, because a vacuum does that. Only the server's
+        statistics, which may be late, show rows that have come and gone in a heap's free space."""
         if relation.oid in self._differences:
             return True
         now = {heap.file: scans[heap.file] for heap in relation.heaps}
@@ -297,6 +299,7 @@ class TableReader:
         empty = HeapScan(0, None)
         return any(
             now.get(file, empty).stamp != before.get(file, empty).stamp
+            or now.get(file, empty).has_inserts
             or now.get(file, empty).size_bytes > before.get(file, empty).size_bytes
             for file in now | before
         )
@@ -395,15 +398,16 @@ def _scan(
         raise Unhealthy(what, why, "a database with a plain table in its place")
     heaps = {h.oid: h for relation in catalog.relations.values() for h in relation.heaps}
     sizes = transaction.rows(
-        "SELECT oid, pg_relation_size(oid), pg_relation_filenode(oid)"
+        "SELECT oid, pg_relation_size(oid), pg_relation_filenode(oid),"
+        " pg_stat_get_tuples_inserted(oid) > 0"
         f" FROM unnest('{{{','.join(map(str, heaps))}}}'::oid[]) AS oid"
     )
     scans: dict[HeapFile, HeapScan] = {}
     queries = []
-    for oid, size_bytes, filenode in sizes:
+    for oid, size_bytes, filenode, has_inserts in sizes:
         heap = heaps[oid]
         _check_file(heap, filenode)
-        scans[heap.file] = HeapScan(size_bytes, None)
+        scans[heap.file] = HeapScan(size_bytes, None, has_inserts)
         if size_bytes and heap.is_readable:
             queries.append(
                 f"SELECT {oid}, pg_relation_filenode({quote_text(heap.sql_name)}),"

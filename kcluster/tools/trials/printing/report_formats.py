@@ -31,7 +31,7 @@ WORDS: Final = {
     FindingKind.DUPLICATES: "duplicates",
     FindingKind.REORDERED: "reordered",
     FindingKind.STALE: "stale last values",
-    FindingKind.DEAD_LETTERS: "sent to a dead-letter topic",
+    FindingKind.DEAD_LETTERS: "replaced by dead letters",
     FindingKind.STUCK: "stuck",
     FindingKind.CRASH_LOOP: "crash loop",
     FindingKind.REBALANCE_EXIT: "exits at a rebalance",

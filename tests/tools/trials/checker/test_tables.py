@@ -213,8 +213,32 @@ def test_a_table_that_only_the_start_of_the_program_fills_is_left_out():
 
     program = program_of(process, ORDERS, Table(name="migrations"))
     for reference in program.references:
-        reference.initial_tables = process([])
+        reference.tables_at_start = {"table migrations": Table(name="migrations")}
     assert summary(report_of(program, process(PAYMENTS, duration_ms=6))) == set()
+    program.references[1].tables_at_start = {"table migrations": Table(name="migrations", stamp=1)}
+    assert "lost" in summary(report_of(program, process(PAYMENTS, duration_ms=6)))
+
+
+@pytest.mark.parametrize("removed", [[], [{"customer": "c3", "blocked": 0}]])
+def test_a_table_that_ends_as_it_began_has_to_do_so_in_a_trial(removed):
+    program = program_of(lambda records: orders(records) | table("balances", []), ORDERS, BALANCES)
+    assert summary(report_of(program, program.all_results, is_single=True)) == set()
+    results = orders(PAYMENTS) | table("balances", [{"customer": "c3", "blocked": 43}], removed)
+    for scenario in ("hold-one", "zombie"):
+        [finding] = report_of(program, results, scenario=scenario).findings
+        assert (finding.kind, finding.output) == ("lost", "table balances")
+
+
+def test_an_old_time_in_a_row_that_has_changed_otherwise_is_a_lost_update():
+    def process(records, last_time=None):
+        ids = dict.fromkeys(value["id"] for value in values(records))
+        rows = [{"id": number, "plan": "paid", "until": now()} for number in ids]
+        rows[-1]["until"] = last_time or now()
+        return table("orders", rows, [{"id": n, "plan": "free", "until": OLD} for n in ids])
+
+    program = program_of(process, ORDERS)
+    assert summary(report_of(program, process(PAYMENTS))) == set()
+    assert summary(report_of(program, process(PAYMENTS, last_time=OLD))) == LOST
 
 
 def test_a_table_whose_rows_differ_without_faults_is_named_in_the_hint():
@@ -244,7 +268,9 @@ def test_a_row_in_a_table_that_is_empty_without_faults_is_a_dead_letter():
 
 
 def test_a_row_that_is_left_in_an_outbox_is_no_dead_letter():
-    program = program_of(lambda records: orders(records) | parked("outbox", []), ORDERS)
+    program = program_of(
+        lambda records: orders(records) | parked("outbox", []), ORDERS, Table(name="outbox")
+    )
     results = orders(PAYMENTS[:-1]) | parked("outbox", PAYMENTS[-1:])
     assert program.outcome(finishes(results), is_single=True) == LOST
 
