@@ -41,7 +41,7 @@ def in_order(tasks: Iterable[Task], jobs: int) -> list[Task]:
     """Put the most revealing trials first. If the others run one at a time, the quickest comes
     first, so that a loss shows early. Otherwise the longest does, so that all end together.
 
-    A sweep of SQL errors has no estimate before the trace, and counts as the shortest other sweep.
+    A sweep that has no estimate before the trace counts as the shortest other sweep.
     """
     tasks = list(tasks)
     sweeps_s = [sum(task.estimates_s) for task in tasks if isinstance(task.subject, Sweep)]
@@ -70,7 +70,7 @@ def estimate_points_s(
 ) -> list[float]:
     """Return the estimate for each fault point of a sweep."""
     usual_count = USUAL_POINT_COUNT if sweep.dependency else len(profile.target_topics) + 1
-    if sweep.failure.is_sql_error:  # The dependency may not be PostgreSQL.
+    if sweep.failure.is_sql_error and not plan.postgres:  # The dependency may not be PostgreSQL.
         usual_count = 0
     count = len(sweep.points(trace)) if trace else usual_count
     point_s = profile.pace.commit_s + plan.settle + 1
