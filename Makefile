@@ -30,7 +30,8 @@ SETUPS = setup-test setup-fuzz setup-browser setup-docs
 PARTS = part-core part-tools part-front-ends part-live part-macos
 
 .PHONY: up help setup check fix test test-all test-extended test-catalogue test-advice \
-	test-portable platform-packages bench bench-kafka soak sim fuzz mutate mutants screenshots docs lock \
+	test-portable platform-packages postgres-package \
+	bench bench-kafka soak sim fuzz mutate mutants screenshots docs lock \
 	$(PLAIN_SUITES) $(SETUPS) $(PARTS)
 
 up: $(RUN_READY)  ## start a cluster: three brokers when it is new
@@ -60,7 +61,7 @@ test: $(TEST_READY)  ## run a selection of the quick tests, in less than two min
 test-all: $(TEST_READY)  ## run all quick tests
 	@SUITE=quick $(PY) -m tests.run part-macos part-core,part-tools,part-front-ends,part-live
 
-test-extended: $(TEST_READY)  ## run the slower tests, which CI runs after `make test-all`
+test-extended: $(TEST_READY) postgres-package  ## run the slower tests, which CI runs after `make test-all`
 	@SUITE=extended $(PY) -m tests.run part-core,part-tools,part-front-ends part-live
 
 # Never writes. Types are also checked as on macOS, where some functions are missing.
@@ -124,10 +125,14 @@ test-clients: export KCLUSTER_TEST_KAFKA = $(KAFKA)
 test-kafkas: SUITE_OPTIONS = $(if $(RELEASE),-k $(RELEASE))
 test-platforms: platform-packages
 
-platform-packages:
-	@{ command -v mvn && command -v javac && ls /usr/lib/postgresql/*/bin/postgres; } >/dev/null 2>&1 || \
-		$(if $(filter 0,$(shell id -u)),,sudo) sh -c \
-		'apt-get update && apt-get install -y default-jdk-headless maven postgresql'
+AS_ROOT = $(if $(filter 0,$(shell id -u)),,sudo)
+platform-packages: postgres-package
+	@{ command -v mvn && command -v javac; } >/dev/null 2>&1 || \
+		$(AS_ROOT) sh -c 'apt-get update && apt-get install -y default-jdk-headless maven'
+
+postgres-package:
+	@{ command -v postgres || ls /usr/lib/postgresql/*/bin/postgres; } >/dev/null 2>&1 || \
+		$(AS_ROOT) sh -c 'apt-get update && apt-get install -y postgresql'
 
 # `kcluster test-app` on each service of tests/live/trials/catalogue.py, including the few that the
 # extended suite has. They mostly wait. ALL_TRIALS=1 takes some of the services through all trials.

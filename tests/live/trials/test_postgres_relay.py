@@ -21,7 +21,7 @@ from kcluster.tools.trials.request_shapes.postgres_statements import read_statem
 from tests.support.live.servers import installed
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.live, pytest.mark.long]
+pytestmark = [pytest.mark.live, pytest.mark.extended]
 
 
 @pytest.fixture

@@ -22,7 +22,7 @@ psycopg = pytest.importorskip("psycopg")
 
 from kcluster.tools.trials.postgres import catalog, difference, table_reader  # noqa: E402
 
-pytestmark = [pytest.mark.live, pytest.mark.long]
+pytestmark = [pytest.mark.live, pytest.mark.extended]
 
 ACCOUNTS = """
 CREATE TABLE accounts (id serial PRIMARY KEY, total int);
