@@ -38,5 +38,7 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
       - run: make test PYTHON=python
+      - if: runner.os == 'macOS'
+        run: brew install postgresql@17 && echo "$(brew --prefix postgresql@17)/bin" >> "$GITHUB_PATH"
       # The parts of `make test-all` that work on macOS too, and then the extended suite.
       - run: make part-core part-tools part-front-ends part-live test-extended PYTHON=python

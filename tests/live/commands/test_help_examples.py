@@ -29,6 +29,9 @@ __all__ = ["shell"]
 pytestmark = [pytest.mark.live, pytest.mark.timeout(240)]
 
 NOT_RUN = {
+    "kcluster test-app -i in=orders.jsonl --postgres DATABASE_URL -- python storing.py": (
+        "It needs PostgreSQL. tests/live/trials/test_test_app.py runs that program."
+    ),
     "kcluster env --shell fish | source": "It is a line of fish, which the tests do not need.",
     "kcluster up --containers": (
         "It would listen on this machine's network bridges. test_networks.py runs the option in a"

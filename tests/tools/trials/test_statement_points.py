@@ -59,11 +59,13 @@ def test_only_statements_that_can_fail_get_sql_errors(app: Scripted, with_statem
     assert sorted(faults) == [
         "COMMIT, the 4th of 4 requests to $DB, got a serialization error each time",
         "COMMIT, the 4th of 4 requests to $DB, got a serialization error once",
+        "DELETE, one of the requests of many records to $DB, got a deadlock error each time",
         "DELETE, one of the requests of many records to $DB, got a deadlock error once",
         "INSERT, the 3rd of 4 requests to $DB, got a deadlock error each time",
         "INSERT, the 3rd of 4 requests to $DB, got a deadlock error once",
     ]
     assert (code, "healthy connection" in printed) == (0, False)
+    assert "only some records cause DELETE to $DB" in app.command("--trial=refuse", "-o", "wide")[1]
 
 
 def test_a_loss_at_an_sql_error_fails_refuse(app: Scripted, with_statements) -> None:

@@ -27,6 +27,7 @@ from kcluster.tools.trials.checker.expected_output import ExpectedOutput, with_r
 from kcluster.tools.trials.checker.history import (
     History,
     InputGiven,
+    Killed,
     OldInstanceResumes,
     Question,
     ResultsRead,
@@ -132,7 +133,7 @@ class RunComparison:
         before = []
         if self._before is not None:
             before = output.final_results(self._results_without_faults(self._before))
-        failed_count = self._history.failed_request_count
+        failed_count = self._failed_request_count()
         with_aborted = output.final_results(self._profile.first.results) if ledger.forbidden else []
         # These pairs of references may show further fields that later input changes.
         trends = dict(output.trends)
@@ -154,10 +155,18 @@ class RunComparison:
             repetition=self._repetition(output),
             has_abandoned_request=self._history.has_abandoned_request,
             has_cause_for_repetition=self._has_cause_for_repetition(),
-            constants=frozenset() if failed_count == 0 else self._constants(output, results),
-            failed_request_count=math.inf if failed_count is None else failed_count,
+            constants=self._constants(output, results) if failed_count else frozenset(),
+            failed_request_count=failed_count,
             known_words=lambda: self._known_words,
         )
+
+    def _failed_request_count(self) -> float:
+        """A program that is killed while its request waits has counted no attempt. A flag that it
+        has not cleared by then must not pass for such a count."""
+        if self._history.events_of(Killed):
+            return 0
+        count = self._history.failed_request_count
+        return math.inf if count is None else count
 
     def _constants(self, output: ExpectedOutput, results: list[ResultRecord]) -> set[str]:
         """Return the fields that have one number in all that the references have ever shown of an

@@ -239,6 +239,14 @@ def test_no_attempt_explains_a_value_if_a_failed_request_never_came_again(output
     assert summary(program.check(history)) == LOST
 
 
+@each_database
+def test_no_attempt_explains_a_value_after_a_kill(output):
+    program = program_of(output, with_attempts)
+    history = program.history(finishes(output(with_attempts(all_values(), open=1))))
+    history.failed_request_count = 1
+    assert "lost" in summary(program.check(history))
+
+
 def test_a_count_that_a_repetition_raises_is_a_wrong_total():
     def rows_of(values):
         return [{"id": id_, "n": n} for id_, n in Counter(value["id"] for value in values).items()]
