@@ -42,6 +42,7 @@ from kcluster.tools.trials.checker.results import (
     FindingKind,
     ResultRecord,
     Results,
+    change_direction,
     last_values,
     words_of,
 )
@@ -169,18 +170,28 @@ class RunComparison:
         return math.inf if count is None else count
 
     def _constants(self, output: ExpectedOutput, results: list[ResultRecord]) -> set[str]:
-        """Return the fields that have one number in all that the references have ever shown of an
-        output, and another value in some of the `results`."""
+        """Return the fields that have one number at the end of all references, and another value in
+        some of the `results`.
+
+        In the middle of a reference, a row may be half-finished. Only a higher number counts there,
+        because a lost update could leave that.
+        """
         if not output.results:
             return set()
         first = output.results[0]
         names = {name for name in first.fields if first.number(name) is not None} & output.stable
         names &= _fields_with_other_values(first, names, results)
-        ordinary = (run for run in self._references if run.question is None)
-        for reading in (reading for run in ordinary for reading in run.readings):
-            if names:
-                names -= _fields_with_other_values(first, names, output.results_in(reading))
-        return names - _fields_with_other_values(first, names, output.initial_rows)
+        earlier = list(output.initial_rows)
+        for run in self._references:
+            if names and run.question is None:
+                names -= _fields_with_other_values(first, names, output.results_in(run.results))
+                for event in run.events_of(ResultsRead):
+                    earlier += output.results_in(event.results)
+        return {
+            name
+            for name in names
+            if not any(change_direction(first, row, name) > 0 for row in earlier)
+        }
 
     def _numbers_of_single_record(self) -> set[float]:
         if self._before is None:

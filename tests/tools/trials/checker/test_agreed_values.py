@@ -10,6 +10,7 @@ from collections import Counter
 import pytest
 
 from kcluster.errors import Unhealthy
+from kcluster.tools.trials.checker.history import ResultsRead
 from kcluster.tools.trials.checker.results import STATE, ResultRecord
 from kcluster.tools.trials.checker.tables import Table
 from tests.support.histories import COUNT, Program, duration_s, finishes, order, summary
@@ -245,6 +246,15 @@ def test_no_attempt_explains_a_value_after_a_kill(output):
     history = program.history(finishes(output(with_attempts(all_values(), open=1))))
     history.failed_request_count = 1
     assert "lost" in summary(program.check(history))
+
+
+@pytest.mark.parametrize(("earlier", "is_right"), [(None, True), (0, True), (2, False)])
+def test_only_a_higher_number_in_the_middle_of_a_reference_rules_out_attempts(earlier, is_right):
+    program = program_of(as_table, with_attempts)
+    [reading] = program.references[0].events_of(ResultsRead)
+    reading.results.update(as_table(with_attempts(all_values()[:4], attempts=earlier)))
+    [finding] = report_of(program, as_table(with_attempts(all_values(), attempts=2)), 1).findings
+    assert finding.fails is not is_right
 
 
 def test_a_count_that_a_repetition_raises_is_a_wrong_total():
