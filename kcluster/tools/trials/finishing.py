@@ -53,8 +53,8 @@ def finish_run(run: ProgramRun, profile: Profile, references: list[History]) -> 
             run.watch_open_transactions()
         elif status in (Status.STALLED, Status.OVERDUE):
             if status is Status.OVERDUE:
-                results = pluralize(reader.missing_count, "missing result")
-                text = f"{results} after {run.pace.late_s:g} s; trying a restart"
+                results = pluralize(reader.missing_count, "result")
+                text = f"kcluster has waited in vain for {results}, and restarts the program"
                 run.setup.progress.say(f"{run_title(run.history)}: {text}")
             _stop_program(run, reader, is_stalled=status is Status.STALLED)
         elif status is Status.LATE and not was_late and is_quiet:

@@ -149,10 +149,9 @@ class TrialRunner:
 
     def _ask_in_advance(self) -> None:
         """Learn what a repetition changes in the rows of a database. Otherwise, a run would wait in
-        vain for each row that a repetition has changed."""
-        with contextlib.suppress(
-            Unhealthy, RunsCancelled
-        ):  # A run that needs the answer asks again.
+        vain for each row that a repetition has changed. If this fails, a run that needs the answer
+        asks again."""
+        with contextlib.suppress(Unhealthy, RunsCancelled):
             self._ask("repetition")
 
     def _open_question(self, history: History) -> Question | None:

@@ -37,7 +37,8 @@ class TableResults:
         return self._last
 
     def read_so_far(self, timeout_s: float) -> Results:
-        """Like `read`, but return the last results while the program has locked a table."""
+        """Return the changed rows, or those of the last read if the tables cannot be read now, as
+        when the program has locked one. A run ends with `read`, which reports the error."""
         try:
             return self.read(timeout_s)
         except Unhealthy:
