@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 import shutil
 import subprocess
@@ -18,12 +19,16 @@ SEEN_S = 40
 
 COMMAND = [sys.executable, "-m", "kcluster.cli.main"]
 
+# `kill-server` returns before the server has exited. A session that began under the same name
+# could reach that server, and would end with it.
+SERVER_NUMBERS = itertools.count()
+
 
 class Terminal:
     """One tmux session."""
 
-    def __init__(self, name: str, size: tuple[int, int], *words: str, **environment: str) -> None:
-        self._server = f"kcluster-{os.getpid()}-{name}"
+    def __init__(self, size: tuple[int, int], *words: str, **environment: str) -> None:
+        self._server = f"kcluster-{os.getpid()}-{next(SERVER_NUMBERS)}"
         line = " ".join([*COMMAND, *words, "; echo left with $?; exec cat"])
         variables = {**os.environ, "TMUX": "", **environment}
         subprocess.run(
@@ -70,7 +75,7 @@ def terminal() -> Iterator[Callable[..., Terminal]]:
     terminals: list[Terminal] = []
 
     def make(*words: str, size: tuple[int, int] = (120, 40), **environment: str) -> Terminal:
-        terminals.append(Terminal(str(len(terminals)), size, *words, **environment))
+        terminals.append(Terminal(size, *words, **environment))
         return terminals[-1]
 
     yield make
