@@ -222,11 +222,15 @@ class SimulatedRun:
         if self._has_open_transaction:
             self.record(events.TransactionsLeftOpen)
 
-    def read_results(self, outputs: Iterable[str]) -> Results:
+    @property
+    def results(self) -> SimulatedRun:
+        return self
+
+    def read(self, outputs: Iterable[str]) -> Results:
         tables = filter(is_table, self._outputs)
         return {output: self.read_unconsumed(output) for output in (*outputs, *tables)}
 
-    results_so_far = read_results
+    read_so_far = read
 
     def read_unconsumed(self, topic: str) -> list[ResultRecord]:
         return self._outputs.get(topic, [])

@@ -74,9 +74,9 @@ def test_app(
     ignore: list[str] | None = option(
         "--ignore FIELD",
         "Do not compare this field, such as value.attempt, 'header retries' or the column"
-        " orders.updated_at; can be repeated. The name of a table leaves out that table. Fields"
-        " that vary without faults are left out anyway: in keys, headers, nested JSON and the"
-        " columns of other text.",
+        " orders.updated_at; can be repeated. The name of a table leaves out that table. A"
+        " field that varies without faults, such as a time, needs no option: it only has to be"
+        " set.",
     ),
     postgres: list[str] | None = option(
         "--postgres NAME[:PORT]",

@@ -36,7 +36,8 @@ tracing           learns the requests that one record causes, which are the faul
 sweeps            fails one fault point after the other
 scenario_steps/   which fault each scenario triggers, and at which moment
 finishing         lets the program finish after a fault, as the rule for waiting says
-run               one cluster with the program: starts it, waits for it, and reads its results
+run               one cluster with the program: starts it, gives it input, and waits for it
+run_results       reads the results of a run from all its outputs
 failed_start      explains why a program does not work without a fault
 open_transactions watches or aborts the transactions that the program has left open
 recorder          writes the history of a run

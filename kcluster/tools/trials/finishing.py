@@ -36,10 +36,10 @@ def finish_run(run: ProgramRun, profile: Profile, references: list[History]) -> 
         run.observe()
         # Only results that were just read can end a wait.
         if reader.is_due or reader.assess() is not status or not status.is_waiting:
-            reader.read(run.results_so_far)
+            reader.read(run.results.read_so_far)
         status = reader.assess()
         if status is Status.DONE:
-            reader.read(run.read_results)  # Now a database that cannot be read is an error.
+            reader.read(run.results.read)  # Now a database that cannot be read is an error.
             status = reader.assess()
         if status in (Status.DONE, Status.STUCK, Status.CRASH_LOOP):
             break
@@ -82,7 +82,7 @@ def _stop_program(run: ProgramRun, reader: _ResultReader, *, is_stalled: bool) -
             instance.terminate()
     run.expire_client_sessions()
     run.observe()
-    reader.read(run.results_so_far)
+    reader.read(run.results.read_so_far)
     text = f"the program has made no progress for {idle_s:.0f} s, and is stopped"
     run.record(Stopped, text, is_stalled=is_stalled, printed=printed, results=run.history.results)
 
@@ -99,7 +99,7 @@ def read_dead_letters(run: ProgramRun, profile: Profile) -> Results:
         if is_table(output) and output not in used
     }
     return letters | {
-        topic: run.read_unconsumed(topic) for topic in dead_letter_topics(run, profile)
+        topic: run.results.read_unconsumed(topic) for topic in dead_letter_topics(run, profile)
     }
 
 

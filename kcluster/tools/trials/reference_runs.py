@@ -125,14 +125,14 @@ def _send_in_two_portions(run: ProgramRun, border: float, *, skipped_id_count: i
 
     Ids are skipped before each portion, because the program may create a table with its first row.
     """
-    run.tables.skip_ids(skipped_id_count)
+    run.results.tables.skip_ids(skipped_id_count)
     run.send_input(run.setup.input_slice(0, border))
     if run.pace.commits is CommitExtent.NONE:
         run.await_processed(QUIET_S)
     else:
         _await_first_commit(run)
-    run.record(ResultsRead, results=run.results_so_far(_outputs(run)))
-    run.tables.skip_ids(skipped_id_count)
+    run.record(ResultsRead, results=run.results.read_so_far(_outputs(run)))
+    run.results.tables.skip_ids(skipped_id_count)
     position = run.feeder.position
     run.send_input(run.setup.input_slice(border, 1))
     if run.progress.has_committed and not run.wait(lambda: run.feeder.position != position):
@@ -175,7 +175,7 @@ def _await_first_commit(run: ProgramRun) -> None:
 
 def _has_results(run: ProgramRun) -> bool:
     """Whether the program has written to a topic, or has its results somewhere else."""
-    return bool(run.has_database or run.plan.http_sinks or _written_topics(run))
+    return bool(run.results.has_database or run.plan.http_sinks or _written_topics(run))
 
 
 def finish_reference(run: ProgramRun) -> None:
@@ -183,16 +183,16 @@ def finish_reference(run: ProgramRun) -> None:
     history = run.history
     if not run.await_processed(run.plan.settle):
         raise run.unfinished_input_error()
-    if run.has_database:
+    if run.results.has_database:
         _await_stable_database(run)
     if isinstance(run.feeder, CommandFeeder) and history.events_of(InputRejected):
         what = "the program does not acknowledge each input without a fault"
         raise Unhealthy(what, run.feeder.refusal)
     run.recorder.observe_clients()
-    history.results = run.read_results(_outputs(run))
-    history.tables = run.tables.tables
+    history.results = run.results.read(_outputs(run))
+    history.tables = run.results.tables.tables
     history.dead_letters = {
-        topic: run.read_unconsumed(topic)
+        topic: run.results.read_unconsumed(topic)
         for topic in _written_topics(run)
         if may_have_dead_letters(topic, history, run.setup.histories.options)
     }
@@ -208,9 +208,9 @@ def _await_stable_database(run: ProgramRun) -> None:
     for _ in clock.attempts_within(run.plan.timeout):
         if run.dependencies.quiet_s >= run.plan.settle:
             return
-        state = run.read_results(run.state_outputs)
+        state = run.results.read(run.results.state_outputs)
         run.sleep_until(never, run.plan.settle / 2, "the last results")
-        if run.read_results(run.state_outputs) == state:
+        if run.results.read(run.results.state_outputs) == state:
             return
 
 
@@ -221,4 +221,4 @@ def _written_topics(run: ProgramRun) -> list[str]:
 def _outputs(run: ProgramRun) -> list[str]:
     """Return the names of the topics that are compared, of the HTTP sinks, and of the state."""
     topics = sorted(run.plan.outputs or _written_topics(run))
-    return [*topics, *run.dependencies.sinks, *run.state_outputs]
+    return [*topics, *run.dependencies.sinks, *run.results.state_outputs]

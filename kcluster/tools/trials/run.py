@@ -1,4 +1,4 @@
-"""One run of the program on a new cluster: starts it, waits for it, and reads its results."""
+"""One run of the program on a new cluster: starts it, gives it input, and waits for it."""
 
 from __future__ import annotations
 
@@ -37,17 +37,16 @@ from kcluster.tools.trials.checker.history import (
 )
 from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.profile import dirty_database_error
-from kcluster.tools.trials.checker.results import STATE, ResultRecord, Results
-from kcluster.tools.trials.checker.tables import is_table
+from kcluster.tools.trials.checker.results import STATE
 from kcluster.tools.trials.checker.waiting import Completeness, Pace, Progress, Status, assess
 from kcluster.tools.trials.dependencies import DependencyRelays
 from kcluster.tools.trials.failed_start import Observations, explain_failed_start
 from kcluster.tools.trials.feeders import CommandFeeder, Feeder, Item, TopicFeeder
 from kcluster.tools.trials.open_transactions import OpenTransactions
 from kcluster.tools.trials.plan import TrialPlan
-from kcluster.tools.trials.postgres.table_results import TableResults
 from kcluster.tools.trials.program_instance import ProgramInstance
 from kcluster.tools.trials.recorder import Recorder
+from kcluster.tools.trials.run_results import RunResults
 from kcluster.tools.trials.schemas import SchemaCodec
 from kcluster.tools.trials.shared_setup import SharedSetup
 from kcluster.tools.trials.topic_results import TopicResults
@@ -129,13 +128,12 @@ class ProgramRun:
             if plan.feed
             else TopicFeeder(cluster, setup.inputs, setup.begun_ms)
         )
-        self._topics = TopicResults(
+        topics = TopicResults(
             cluster_name=cluster.name,
             feeder=self.feeder,
             schemas=self.schemas,
             pool=setup.result_pool,
         )
-        self.tables = TableResults(dependencies.copies, setup.result_pool)
         self.recorder = Recorder(
             history,
             setup=setup,
@@ -143,6 +141,15 @@ class ProgramRun:
             feeder=self.feeder,
             dependencies=dependencies,
             first_instance=self.instance,
+        )
+        self.results = RunResults(
+            plan=plan,
+            cluster=cluster,
+            topics=topics,
+            dependencies=dependencies,
+            first_instance=self.instance,
+            recorder=self.recorder,
+            pool=setup.result_pool,
         )
         self.record = self.recorder.record
         self.begin_history = self.recorder.begin_history
@@ -158,6 +165,13 @@ class ProgramRun:
     def note(self, text: str) -> None:
         """Add a step to the timeline."""
         self.record(Note, text)
+
+    def count_failed_requests(self, count: int | None) -> None:
+        """Add requests that have met a fault to the history. None says that some were not seen."""
+        total = self.history.failed_request_count
+        self.history.failed_request_count = (
+            None if total is None or count is None else total + count
+        )
 
     def with_offsets(self, text: str) -> str:
         """Return the text of a step with how much of its input the program has committed."""
@@ -273,8 +287,8 @@ class ProgramRun:
         self.release_start_slot()
         if why_not:
             raise self.failure_error(why_not)
-        results = self.results_so_far(self.state_outputs)
-        self.history.tables_at_start = self.tables.tables
+        results = self.results.read_so_far(self.results.state_outputs)
+        self.history.tables_at_start = self.results.tables.tables
         if self.plan.state:
             self.history.initial_state = results[STATE]
             for first in self.setup.histories.references[:1]:
@@ -413,8 +427,8 @@ class ProgramRun:
         progress = self.progress
         seen_s = max(progress.advanced_s, progress.worked_s, self._state_read_s)
         is_pending = bool(self.history.events_of(InputGiven)) and not self.is_all_committed
-        if self.has_database and is_pending and self.recorder.now_s - seen_s > SLOW_AFTER_S:
-            results = self.results_so_far(self.state_outputs, BLOCKED_STATE_S)
+        if self.results.has_database and is_pending and self.recorder.now_s - seen_s > SLOW_AFTER_S:
+            results = self.results.read_so_far(self.results.state_outputs, BLOCKED_STATE_S)
             digest = hash(tuple(row.value for rows in results.values() for row in rows))
             if digest != self._state_digest:
                 self.record(Worked)
@@ -488,64 +502,6 @@ class ProgramRun:
             if self.setup.stops.wait(pause_s):
                 raise RunsCancelled
 
-    # --- results --------------------------------------------------------------------------
-
-    @property
-    def has_database(self) -> bool:
-        """Whether the run has results whose changes only a read shows."""
-        return bool(self.plan.state or self.dependencies.copies)
-
-    @property
-    def state_outputs(self) -> list[str]:
-        """The names to give `read_results` for the results in all databases."""
-        return [STATE] if self.plan.state else []
-
-    def read_results(self, outputs: Iterable[str], timeout_s: float = 0) -> Results:
-        """Return the results of these outputs, and always those of all tables, because their rows
-        point to each other. `timeout_s` limits the reading of a database. Raises Unhealthy."""
-        names = [name for name in outputs if not is_table(name)]
-        results = {name: self._read_output(name, timeout_s) for name in names}
-        return results | self.tables.read(timeout_s or self.plan.timeout)
-
-    def results_so_far(self, outputs: Iterable[str], timeout_s: float = 0) -> Results:
-        """Like `read_results`, for a program that may not have created its tables yet."""
-        results: Results = {name: [] for name in outputs if not is_table(name)}
-        for name in results:
-            with contextlib.suppress(Unhealthy):
-                results[name] = self._read_output(name, timeout_s)
-        return results | self.tables.read_so_far(timeout_s or self.plan.timeout)
-
-    def read_unconsumed(self, topic: str) -> list[ResultRecord]:
-        """Return the records of a topic that no group of the program has committed."""
-        committed: dict[int, int] = {}
-        for group in self.cluster._own_admin.describe_groups():
-            for part in group.partitions:
-                if part.topic == topic and part.committed:
-                    committed[part.partition] = max(
-                        committed.get(part.partition, 0), part.committed
-                    )
-        return self._topics.read(topic, committed)
-
-    def count_failed_requests(self, count: int | None) -> None:
-        """Add requests that have met a fault to the history. None says that some were not seen."""
-        total = self.history.failed_request_count
-        self.history.failed_request_count = (
-            None if total is None or count is None else total + count
-        )
-
-    def _read_output(self, output: str, timeout_s: float) -> list[ResultRecord]:
-        """Return the committed records of a topic, in the order of each partition, the requests to
-        an HTTP sink, or the state."""
-        pool = self.setup.result_pool
-        if sink := self.dependencies.sinks.get(output):
-            return [pool.share(output, result) for result in list(sink.results)]
-        if output == STATE:
-            timeout_s = timeout_s or self.plan.timeout
-            text = self.instances[0].run_shell_command("--state", self.plan.state, timeout_s)
-            lines = filter(str.strip, text.splitlines())
-            return [pool.share(output, ResultRecord.from_value(line)) for line in lines]
-        return self._topics.read(output) if output in self.history.partition_counts else []
-
 
 def run_title(history: History) -> str:
     """Return the name of a run in progress messages."""
@@ -602,7 +558,7 @@ def open_run(setup: SharedSetup, history: History, pace: Pace) -> Iterator[Progr
         stack.callback(run.release_start_slot)
         stack.callback(run.schemas.close)
         stack.callback(run.feeder.close)
-        stack.callback(run.tables.close)
+        stack.callback(run.results.tables.close)
         if plan.reset:
             run.instance.run_shell_command("--reset", run.plan.reset, plan.timeout)
         yield run

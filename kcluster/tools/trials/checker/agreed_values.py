@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.tools.trials.checker.results import Fingerprint, ResultRecord, fingerprint_of
+from kcluster.tools.trials.checker.results import Fingerprint, ResultRecord, Runs, fingerprint_of
 
 SET: Final = "*"
 """Stands for any value that is not empty."""
@@ -31,7 +31,6 @@ _EMPTY: Final = frozenset({"", "None", "NULL", "\\\\N", "[]", "{}"})
 _NUMBER: Final = re.compile(r"[-+]?[0-9.]+")
 _DIGIT: Final = re.compile(r"[0-9]")
 
-Runs = Sequence[list[ResultRecord]]
 _Place = tuple[str, str, Fingerprint]
 """A field, the form of its value, and a kind of result."""
 

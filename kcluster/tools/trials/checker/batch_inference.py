@@ -19,11 +19,10 @@ from kcluster.tools.trials.checker.expected_output import DISTINCT, ExpectedOutp
 from kcluster.tools.trials.checker.results import (
     Fingerprint,
     ResultRecord,
+    Runs,
     fingerprint_of,
     varying_fields,
 )
-
-Runs = Sequence[list[ResultRecord]]
 
 
 def infer_batching(references: Runs, ignored: Set[str], input_count: int) -> Batching:

@@ -157,6 +157,9 @@ class ResultRecord(msgspec.Struct, frozen=True, omit_defaults=True, dict=True):
 Results = dict[str, list[ResultRecord]]
 """The results of a run, by the name of their output."""
 
+Runs = Sequence[list[ResultRecord]]
+"""The results of one output in each of several runs."""
+
 
 def fingerprint_of(fields: Iterable[tuple[str, str]]) -> Fingerprint:
     return hashlib.blake2b(msgspec.msgpack.encode(sorted(fields)), digest_size=16).digest()

@@ -45,6 +45,8 @@ class TableResults:
             return self._last
 
     def skip_ids(self, count: int) -> None:
+        if not count:
+            return
         for reader in self._readers:
             reader.skip_ids(count)
 

@@ -214,14 +214,14 @@ class TrialContext(msgspec.Struct, kw_only=True):
         run = self.run
         if run.pace.commits is CommitExtent.NONE or run.progress.extent is not CommitExtent.NONE:
             names = [output.name for output in self.profile.outputs]
-            run.record(ResultsRead, results=run.results_so_far(names, state_timeout_s))
+            run.record(ResultsRead, results=run.results.read_so_far(names, state_timeout_s))
 
     def read_state_before_resuming(self) -> None:
         """Record the databases before an old instance goes on with its writes. The checker then
         sees which rows were right until that instance wrote an old value."""
         run = self.run
-        if run.has_database:
-            results = run.results_so_far(run.state_outputs, BLOCKED_STATE_S)
+        if run.results.has_database:
+            results = run.results.read_so_far(run.results.state_outputs, BLOCKED_STATE_S)
             run.record(OldInstanceResumes, results=results)
 
     def await_giving_up(self, count_attempts: Callable[[], int | None], patience: Patience) -> None:
@@ -253,7 +253,7 @@ class TrialContext(msgspec.Struct, kw_only=True):
             if count > letter_count:
                 letter_count = count
                 run.history.dead_letters = {
-                    topic: run.read_unconsumed(topic) for topic in topics - retry_topics
+                    topic: run.results.read_unconsumed(topic) for topic in topics - retry_topics
                 }
                 if build_ledger(run.history, self.profile).dead_lettered:
                     return True
@@ -261,7 +261,7 @@ class TrialContext(msgspec.Struct, kw_only=True):
             pause_s = now_s - attempted_s
             has_stopped = pause_s > attempted_s - begun_s + 2 * run.plan.settle
             is_done = run.is_all_committed or run.has_exited_orderly
-            if has_stopped and is_done and not any(map(run.read_unconsumed, retry_topics)):
+            if has_stopped and is_done and not any(map(run.results.read_unconsumed, retry_topics)):
                 may_be_too_short = seen_count is None
                 return True
             is_used_up = patience.is_used_up(now_s - begun_s, attempt_count, pause_s)

@@ -78,7 +78,7 @@ def _may_have_skipped_record(context: TrialContext) -> bool:
     run.wait(lambda: run.is_all_committed, context.commit_limit_s, "a commit")
     if run.is_all_committed or run.progress.has_crashed:
         return False
-    run.history.results = run.results_so_far(out.name for out in context.profile.outputs)
+    run.history.results = run.results.read_so_far(out.name for out in context.profile.outputs)
     run.history.dead_letters = read_dead_letters(run, context.profile)
     comparison = RunComparison(run.history, context.profile, run.setup.histories.references)
     return comparison.shortfall().missing_count > 0

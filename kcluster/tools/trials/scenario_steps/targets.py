@@ -206,12 +206,12 @@ class RelayTarget(FaultTarget):
             return {name: results.get(name, []) for name in outputs}
 
         begun_s = time.monotonic()
-        before = of_outputs(run.results_so_far(outputs))
+        before = of_outputs(run.results.read_so_far(outputs))
         timeout_s = max(LOCKED_FACTOR * (time.monotonic() - begun_s), LOCKED_MIN_S)
 
         def have_results_changed() -> bool:
             try:
-                return of_outputs(run.read_results(outputs, timeout_s)) != before
+                return of_outputs(run.results.read(outputs, timeout_s)) != before
             except Unhealthy:
                 return False
 
