@@ -9,6 +9,7 @@ nothing of kcluster until a test uses one of the fixtures. The files:
     client_config        what clients of other libraries need to authenticate there
     shared_cluster       SharedCluster: resets a cluster, and warns of clients left connected
     failure_report       adds the state of the cluster to the report of a failed test
+    summary              collects notes for the summary of pytest
 """
 
 from __future__ import annotations
@@ -92,6 +93,16 @@ def pytest_report_header(config: pytest.Config) -> str | None:
     if run.scenario:
         return f"kcluster: scenario {run.scenario} breaks {name}"
     return f"kcluster: the tests use {name}, the cluster of `kcluster run`"
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Print each note once that `summary.py` has added to the reports of tests."""
+    reports = (report for reports in terminalreporter.stats.values() for report in reports)
+    notes = {note for report in reports for note in getattr(report, "kcluster_notes", ())}
+    if notes:
+        terminalreporter.section("kcluster", yellow=True)
+        for note in sorted(notes):
+            terminalreporter.write_line(note)
 
 
 @pytest.fixture(scope="session")

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import logging
 import sys
-import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from pathlib import Path
@@ -35,6 +34,7 @@ from kcluster.pytest_plugin.existing_connection import skip_test
 from kcluster.pytest_plugin.existing_kafka import ExistingKafka, lock_shared_cluster
 from kcluster.pytest_plugin.failure_report import FailureReports
 from kcluster.pytest_plugin.shared_cluster import SharedCluster
+from kcluster.pytest_plugin.summary import SummaryNotes
 from kcluster.supervisor_client.emulated_release import parse_kafka_release, require_same_release
 from kcluster.supervisor_client.find import recorded_cluster
 from kcluster.supervisor_client.inherited_run import InheritedRun, read_inherited_run
@@ -91,6 +91,8 @@ class ClusterPool:
         _shorten_tracebacks()
         self._reports = FailureReports(tmp_paths)
         config.pluginmanager.register(self._reports)
+        self._notes = SummaryNotes()
+        config.pluginmanager.register(self._notes)
         self._existing = _connect_to_existing(config)
         if self._existing is not None and config.getoption("kcluster_like_kafka"):
             self._existing.close()
@@ -154,7 +156,9 @@ class ClusterPool:
     def _attach_inherited_cluster(self, *, is_reset: bool) -> Cluster:
         assert self._run is not None
         try:
-            return _connect_to_env_cluster(self._run, self._defaults, is_reset=is_reset)
+            return _connect_to_env_cluster(
+                self._run, self._defaults, self._notes, is_reset=is_reset
+            )
         except UsageError as error:
             command = "kcluster chaos run" if self._run.scenario else "kcluster run"
             _fail_test(f"the test cannot use the cluster of `{command}`", error)
@@ -221,10 +225,9 @@ class ClusterPool:
         if "port" in arguments:
             self._close_idle()  # an idle cluster may use this port
         if self._run is not None and self._run.scenario:
-            warnings.warn(
-                f"scenario {self._run.scenario} does not break this test's own cluster;"
-                " call Cluster.chaos in the test",
-                stacklevel=1,
+            self._notes.add(
+                f"scenario {self._run.scenario} does not break the clusters that tests start for"
+                " themselves; call Cluster.chaos in such a test"
             )
         if not self._defaults["file"]:
             note = unused_project_file_note()
@@ -241,13 +244,20 @@ class ClusterPool:
             self._idle.pop(next(iter(self._idle))).cluster.close()
 
 
-def _connect_to_env_cluster(run: InheritedRun, defaults: Arguments, *, is_reset: bool) -> Cluster:
+def _connect_to_env_cluster(
+    run: InheritedRun, defaults: Arguments, notes: SummaryNotes, *, is_reset: bool
+) -> Cluster:
     """Connect to the cluster of `kcluster run`. Raises UsageError."""
     cluster = attach_to_inherited(run)
     try:
         _check_configs(cluster, defaults["config"])
         _, cluster_file = recorded_cluster(cluster.name)
-        _warn_of_other_size(len(cluster_file.brokers), defaults["brokers"])
+        size = len(cluster_file.brokers)
+        if defaults["brokers"] not in (None, size):
+            notes.add(
+                f"kcluster_brokers is {defaults['brokers']}, but the cluster of `kcluster run` has"
+                f" {size}; try: kcluster run --brokers {defaults['brokers']} -- COMMAND"
+            )
         with use_option_spelling("run"):
             wanted = parse_kafka_release(defaults.get("like_kafka"))
             require_same_release(cluster_file, wanted)
@@ -263,21 +273,10 @@ def _connect_to_env_cluster(run: InheritedRun, defaults: Arguments, *, is_reset:
             is_reset = True
         if is_reset:
             cluster.reset()
-    except BaseException:  # With `-W error`, the warning is raised too.
+    except BaseException:
         cluster.close()
         raise
     return cluster
-
-
-def _warn_of_other_size(brokers: int, wanted: int | None) -> None:
-    """Warn if the number of brokers in the cluster of `kcluster run` differs from the option
-    `kcluster_brokers`. An error would break tests that passed with earlier releases."""
-    if wanted not in (None, brokers):
-        warnings.warn(
-            f"kcluster_brokers is {wanted}, but the cluster of `kcluster run` has {brokers};"
-            f" try: kcluster run --brokers {wanted} -- COMMAND",
-            stacklevel=1,
-        )
 
 
 def _check_configs(cluster: Cluster, wanted: Mapping[str, str]) -> None:

@@ -146,7 +146,8 @@ def test_tests_below_kcluster_run_use_its_cluster(pytester: pytest.Pytester, run
     script = (
         f"{tests} -o kcluster_brokers=1"
         f" && ! {tests} -x -o kcluster_config=num.partitions=6"
-        f" && ! {tests} -x -o kcluster_brokers=2"
+        f" && {tests} -o kcluster_brokers=2"
+        f" && {tests} -o kcluster_brokers=3 -p xdist -n 1"
     )
     result = pytester.run(*program(), "run", "-n1", "--topic", "orders:2", "--", "sh", "-c", script)
     assert result.ret == 0
@@ -156,7 +157,10 @@ def test_tests_below_kcluster_run_use_its_cluster(pytester: pytest.Pytester, run
             "*= 3 passed in *",
             "*: it was started without num.partitions=6",
             "try: *kcluster run -X num.partitions=6 -- COMMAND",
-            "*UserWarning: kcluster_brokers is 2, but the cluster of `kcluster run` has 1; *",
+            "*= kcluster =*",
+            "kcluster_brokers is 2, but the cluster of `kcluster run` has 1; *",
+            "*= 3 passed in *",
+            "kcluster_brokers is 3, but the cluster of `kcluster run` has 1; *",
         ]
     )
 
@@ -171,15 +175,15 @@ def test_below_chaos_run_the_shared_fixture_is_refused_and_the_session_keeps_the
         def test_session(kcluster_session):
             assert "kcluster-chaos" in kcluster_session.image().topics
     """)
-    tests = [*python(), "-m", "pytest", "-p", "kcluster.pytest_plugin"]
+    tests = [*python(), "-m", "pytest", "-p", "kcluster.pytest_plugin", "-W", "error"]
     result = pytester.run(*program(), "chaos", "run", "kill-leader", "--", *tests)
     assert result.ret == 1
     result.stdout.fnmatch_lines(
         [
             "*cannot be reset during scenario kill-leader",
             "try: *call Cluster.chaos",
-            "*scenario kill-leader does not break this test's own cluster*",
-            "*= 2 passed, 1 warning, 1 error in *",
+            "scenario kill-leader does not break the clusters that tests start for themselves*",
+            "*= 2 passed, 1 error in *",
         ]
     )
 
