@@ -153,11 +153,11 @@ def rename_old_arguments(
     An old name is replaced only if its new name is among `parameters`.
 
     `by_position` has the parameters that the call gives by position. Raises ArgumentError, which
-    names `function`, if the call gives an argument under both of its names."""
+    names `function`, if the call gives an argument two values under its two names."""
     renamed = dict(arguments)
     for old, new in NEW_NAMES.items():
         if old in arguments and new in parameters:
-            if new in arguments or new in by_position:
+            if new in by_position or arguments.get(new, arguments[old]) != arguments[old]:
                 raise ArgumentError(f"{function} got both {new} and its old name, {old}")
             renamed[new] = renamed.pop(old)
     return renamed

@@ -32,7 +32,7 @@ class CommandWording(msgspec.Struct, frozen=True):
 VERBS: Final[dict[type[ProcessCommand], CommandWording]] = {
     c.Kill: CommandWording("kill-broker", "killing", "killed"),
     c.Pause: CommandWording("pause-broker", "pausing", "paused"),
-    c.Resume: CommandWording("resume-broker", "resuming", "resumed"),
+    c.Resume: CommandWording("resume-broker", "resuming", "resumed, process running"),
     c.Start: CommandWording("start-broker", "starting", "running"),
     c.Restart: CommandWording("restart-broker", "restarting", "running"),
     c.Stop: CommandWording("stop-broker", "stopping", "stopped"),

@@ -229,7 +229,7 @@ def test_a_wrong_name_or_number_of_arguments_is_explained() -> None:
     admin.close()
 
 
-def test_old_names_work_but_not_together_with_the_new_ones() -> None:
+def test_old_names_work_unless_they_contradict_the_new_ones() -> None:
     timeouts = client_package.Patience(topic_ms=1)
     old = {"is_idempotent": False, "delivery_ms": 7}
     with closing(
@@ -243,7 +243,8 @@ def test_old_names_work_but_not_together_with_the_new_ones() -> None:
     assert (settings.is_idempotent, settings.delivery_ms) == (False, 7)
     for kind in (Producer, ProducerSettings):
         with pytest.raises(ArgumentError, match="both delivery_timeout_ms and its old name"):
-            kind(delivery_ms=1, delivery_timeout_ms=1)
+            kind(delivery_ms=1, delivery_timeout_ms=2)
+    assert ProducerSettings(delivery_timeout_ms=7, **old) == settings
     for kind in CLIENTS:
         with pytest.raises(ArgumentError, match="both bootstrap_servers and its old name, where"):
             kind("127.0.0.1:1", where="127.0.0.1:1")

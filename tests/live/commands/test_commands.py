@@ -151,7 +151,9 @@ def test_stop_pause_resume_and_restart(cluster: LiveCluster) -> None:
     assert cluster.states()[2].state == "running"
     ok("pause-broker", "2", "-c", "live")
     assert cluster.states()[2].state == "paused"
-    ok("resume-broker", "2", "-c", "live")
+    assert (
+        "broker 2: resumed, process running" in kcluster("resume-broker", "2", "-c", "live").stderr
+    )
     assert cluster.states()[2].state == "running"
 
 
