@@ -27,6 +27,7 @@ from kcluster.supervisor_client.cluster_file import (
     await_cluster_file,
     lock_holder_pid,
     security_dir,
+    server_pid,
 )
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.directories import (
@@ -124,7 +125,7 @@ def _check_stopped_cluster(
     for id in stored.server_ids:
         data_dir = directory / process_name(id)
         if is_locked(data_dir):
-            pid = lock_holder_pid(data_dir)
+            pid = server_pid(data_dir)
             holder = f"pid {pid}" if pid else "a process"
             text = f"{data_dir} is locked by {holder}, although its supervisor has exited"
             yield DoctorFinding(process_name(id), WRONG, text, f"kcluster down --force -c {name}")

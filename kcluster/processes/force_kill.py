@@ -14,6 +14,7 @@ from kcluster.supervisor_client.cluster_file import (
     lock_holder_pid,
     read_cluster,
     recorded_supervisor_pid,
+    server_pid,
 )
 from kcluster.supervisor_client.directories import remove_orphaned_cluster
 from kcluster.supervisor_client.entries import own_entries
@@ -30,12 +31,16 @@ def kill_cluster(name: str, directory: Path) -> bool:
     Servers end with their supervisor. But a paused server may be left if the zygote, which would
     kill it, has died too (`zygote.py`)."""
     directories = [directory, *own_entries(directory, Entry.SERVER)]
+
+    def holder_of(locked: Path) -> int | None:
+        return lock_holder_pid(locked) if locked == directory else server_pid(locked)
+
     has_killed = False
     for locked in directories:
-        has_killed |= _kill_lock_holder(locked)
+        has_killed |= _kill_lock_holder(locked, holder_of(locked))
 
     def still_locked() -> list[Path]:
-        return [locked for locked in directories if lock_holder_pid(locked) is not None]
+        return [locked for locked in directories if holder_of(locked) is not None]
 
     # A lock ends a moment after /proc no longer shows the open file. A server whose file `lock` is
     # lost exits a moment after its supervisor.
@@ -57,7 +62,7 @@ def _has_valid_cluster_file(directory: Path) -> bool:
     return False
 
 
-def _kill_lock_holder(directory: Path) -> bool:
+def _kill_lock_holder(directory: Path, holder: int | None) -> bool:
     """Kill the process that has locked the directory, and wait until it has exited.
 
     Returns False when there is none, or when its pid is unknown.
@@ -65,7 +70,6 @@ def _kill_lock_holder(directory: Path) -> bool:
     Its pid is stored in the file `lock`, and that of a supervisor also in cluster.json. A file may
     still have the pid of an earlier process, and another program may have that pid by now. So the
     process must also have the file `lock` or the directory open."""
-    holder = lock_holder_pid(directory)
     if holder is None:
         return False
     return _kill_if_holding(holder, directory / "lock") or any(

@@ -3,7 +3,7 @@
 `directories.py` finds the directory, and `processes/datadir/workdir.py` writes its files.
 
 A user or a cleaner of old files may delete or replace any of these files while the cluster runs. So
-the supervisor also locks the directory itself, and writes the files again after a moment.
+the supervisor also claims the directory itself, and writes the files again after a moment.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from kcluster.errors import UsageError
 from kcluster.supervisor_client.entries import CONTENTS, own_names
 from kcluster.supervisor_client.listener_options import ExtraListener, connectable_host
 from kcluster.wire.security import Security
+from kcluster.world import platform
 
 REWRITE_S: Final = 4.0
 """How long a command waits for the supervisor to write a lost cluster.json again."""
@@ -202,23 +203,34 @@ def security_dir(directory: Path) -> Path:
 
 
 def lock_holder_pid(directory: Path) -> int | None:
-    """Return the pid of the process that has locked this directory, 0 if no file tells its pid, or
-    None if the directory is not locked.
-
-    The supervisor locks the directory of a cluster, and a server locks its data directory. Each
-    also locks the file `lock` in it, which has its pid."""
-    if (content := read_if_locked(directory / "lock")) is not None:
-        return int(content) if content.isdigit() else 0
+    """Return the pid of the supervisor that uses this directory of a cluster, 0 if no file tells
+    its pid, or None if there is no supervisor."""
+    if (holder := _pid_in_lock_file(directory)) is not None:
+        return holder
     pid = recorded_supervisor_pid(directory)
-    if read_if_locked(directory) is not None:
+    if platform.is_directory_claimed(directory):
         return pid
     if not pid:
         return None
-    # The supervisor of an earlier release has only a shared lock on the directory. A test for such
-    # a lock would need an exclusive one, which other commands would take for a supervisor's.
+    # The supervisor of an earlier release makes no claim, but it has the directory open.
     from kcluster.world import process_table  # noqa: PLC0415 - rarely needed
 
     return pid if process_table.has_file_open(pid, directory) else None
+
+
+def server_pid(data_dir: Path) -> int | None:
+    """Return the pid of the server that has locked this data directory, 0 if no file tells its pid,
+    or None if the directory is not locked."""
+    if (holder := _pid_in_lock_file(data_dir)) is not None:
+        return holder
+    return None if read_if_locked(data_dir) is None else 0
+
+
+def _pid_in_lock_file(directory: Path) -> int | None:
+    content = read_if_locked(directory / "lock")
+    if content is None:
+        return None
+    return int(content) if content.isdigit() else 0
 
 
 def recorded_supervisor_pid(directory: Path) -> int:

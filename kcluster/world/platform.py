@@ -12,6 +12,7 @@ import functools
 import mmap
 import os
 import signal
+import struct
 import subprocess
 import sys
 import threading
@@ -23,6 +24,11 @@ from types import FrameType
 from kcluster.basics import open_files
 
 IS_LINUX = sys.platform.startswith("linux")
+
+# These are from Linux's fcntl.h. A Python that was built with old headers lacks the constants.
+_F_OFD_GETLK = 36
+_F_OFD_SETLK = 37
+_FLOCK_STRUCT = struct.Struct("hhqqi0q")
 
 FILE_TABLE = 8192
 """The size of a server process's table of file descriptors: enough for connections and segments."""
@@ -237,6 +243,52 @@ def lock_directory(path: str | Path) -> int | None:
         os.close(fd)
         return None
     return fd
+
+
+def claim_directory(path: str | Path) -> int | None:
+    """Like `lock_directory`, but other programs may lock the directory with flock(2) meanwhile.
+
+    A claim is an open file description lock (fcntl_locking(2)), which Linux keeps apart from those
+    of flock. It is a read lock, because a directory cannot be opened for writing. So two processes
+    can set it at once, and then both give way. Other systems have one kind of lock, and use it."""
+    if not IS_LINUX:
+        return lock_directory(path)
+    fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    _request_lock(fd, _F_OFD_SETLK, fcntl.F_RDLCK)
+    if _is_claimed_by_others(fd):
+        os.close(fd)
+        return None
+    with contextlib.suppress(OSError):
+        # systemd-tmpfiles deletes old files, except below a locked directory (tmpfiles.d(5)).
+        fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    return fd
+
+
+def is_directory_claimed(path: str | Path) -> bool:
+    """Whether a process has the descriptor of `claim_directory`. False if it cannot be opened."""
+    try:
+        fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    except OSError:
+        return False
+    try:
+        if IS_LINUX:
+            return _is_claimed_by_others(fd)
+        fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    finally:
+        os.close(fd)
+    return False
+
+
+def _is_claimed_by_others(fd: int) -> bool:
+    return _request_lock(fd, _F_OFD_GETLK, fcntl.F_WRLCK) != fcntl.F_UNLCK
+
+
+def _request_lock(fd: int, command: int, lock_type: int) -> int:
+    """Call fcntl(2) for the whole file, and return the type of lock that the kernel reports."""
+    request = _FLOCK_STRUCT.pack(lock_type, os.SEEK_SET, 0, 0, 0)
+    return int(_FLOCK_STRUCT.unpack(fcntl.fcntl(fd, command, request))[0])
 
 
 def ignores_case(directory: str | Path) -> bool:

@@ -14,7 +14,7 @@ LOG_BYTES_MAX = 8 << 20
 
 
 def acquire_lock_file(path: Path) -> int:
-    """Lock a file, and write the pid of this process to it, for `lock_holder_pid`.
+    """Lock a file, and write the pid of this process to it, for `server_pid`.
 
     Waits while another process has the lock. Returns a descriptor that must stay open."""
     fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)

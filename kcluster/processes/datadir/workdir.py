@@ -8,9 +8,9 @@
       snapshots/                     see `snapshot_files.py`
       security/                      certificates, keys and passwords; only its owner may read it
 
-As long as it runs, the supervisor locks (flock(2)) both the file `lock` and the directory. Earlier
-releases test only the file. The lock on the directory stays when that file is deleted, and keeps
-systemd-tmpfiles from deleting old files of an ephemeral cluster.
+As long as it runs, the supervisor locks the file `lock` (flock(2)), and claims the directory.
+Earlier releases test only the file. The claim stays when that file is deleted. A lock that a user's
+script has on the directory means nothing to kcluster.
 
 `supervisor_client/directories.py` decides which directory a cluster uses, and `entries.py` there
 which of its entries are ours. `processes/network/` has the sockets.
@@ -150,6 +150,7 @@ class Workdir:
             name, directory, is_ephemeral=is_ephemeral, in_memory=in_memory
         )
         if (stored := read_cluster(directory)) is None:
+            _require_no_supervisor(name, directory)
             check_directory_usable(name, directory)
         else:
             refuse_other_clusters_dir(name, directory, stored)
@@ -477,11 +478,11 @@ def is_locked(data_dir: Path) -> bool:
 
 
 def _create_and_lock(name: str, directory: Path) -> tuple[int, int]:
-    """Create the directory if necessary, and lock its file `lock` and the directory itself.
+    """Create the directory if necessary, lock its file `lock`, and claim the directory.
 
     Returns their descriptors in this order. Raises ClusterInUse when another process has a lock."""
-    pid = None
     for _ in clock.attempts_within(PROBES_END_S, pause_s=0.001):
+        _require_no_supervisor(name, directory)
         try:
             directory.mkdir(parents=True, exist_ok=True)
             lock_fd = _try_lock_file(directory / "lock")
@@ -489,14 +490,21 @@ def _create_and_lock(name: str, directory: Path) -> tuple[int, int]:
             hint = start_hint(directory="PATH")
             raise UsageError(f"cannot use {directory}", error.strerror or "", hint) from error
         if lock_fd is not None:
-            if (directory_fd := platform.lock_directory(directory)) is not None:
+            if (directory_fd := platform.claim_directory(directory)) is not None:
                 _write_pid(lock_fd)
                 return lock_fd, directory_fd
             os.close(lock_fd)
-        if (pid := lock_holder_pid(directory)) is not None:
-            break
+    raise _in_use_error(name, directory, pid=0)
+
+
+def _require_no_supervisor(name: str, directory: Path) -> None:
+    if (pid := lock_holder_pid(directory)) is not None:
+        raise _in_use_error(name, directory, pid)
+
+
+def _in_use_error(name: str, directory: Path, pid: int) -> ClusterInUse:
     what = f"{directory} is in use (pid {pid})" if pid else f"{directory} is in use"
-    raise ClusterInUse(
+    return ClusterInUse(
         what, f"a supervisor of cluster {name} uses it", f"kcluster status -c {name}"
     )
 

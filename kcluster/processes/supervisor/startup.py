@@ -193,7 +193,8 @@ def _lock_dir_unless_running(up: c.Up, starter: ParentChannel) -> Workdir | c.Ru
                 raise
             if waited_s > TOLD_AFTER_S and not has_told:
                 has_told = True
-                text = f"waiting for pid {pid}, which is starting or stopping cluster {up.name}"
+                holder = f"pid {pid}" if pid else "a supervisor"
+                text = f"waiting for {holder}, which is starting or stopping cluster {up.name}"
                 starter.write(c.Progress("waiting", text=text))
         if select.select([0], [], [], JOIN_POLL_S)[0]:
             return None  # the starter has written "stop", or has ended

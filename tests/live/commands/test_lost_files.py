@@ -116,6 +116,51 @@ def test_a_cluster_without_its_lock_files_is_found_kept_and_stopped(
     assert cluster.has_ended()
 
 
+@pytest.mark.skipif(not platform.IS_LINUX, reason="other systems have only one kind of lock")
+@pytest.mark.parametrize("mode", [fcntl.LOCK_EX, fcntl.LOCK_SH])
+def test_a_lock_of_a_script_on_the_directory_changes_nothing(
+    start: Start, live_home: Path, mode: int
+) -> None:
+    directory = live_home / NAME
+    directory.mkdir()
+    scripts_lock = os.open(directory, os.O_RDONLY)
+    try:
+        fcntl.flock(scripts_lock, mode)
+        cluster = start()
+        cluster.supervisor.suspend()  # so that it does not write the files again
+        delete(directory / "lock")
+        delete(directory / "cluster.json")
+        assert lock_holder_pid(directory) == 0
+        with pytest.raises(ClusterInUse):
+            Workdir.lock_and_load(NAME, is_fresh=True)
+        cluster.supervisor.resume()
+        ok("down", "-c", NAME)
+        assert cluster.has_ended()
+        assert lock_holder_pid(directory) is None
+        ok("purge", "-c", NAME, "--confirm", NAME)
+        assert not directory.exists()
+    finally:
+        os.close(scripts_lock)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    "command", ["up -d --timeout 1", "up -d --timeout 1 --fresh", f"purge --confirm {NAME}"]
+)
+def test_a_cluster_without_its_lock_and_its_cluster_file_keeps_its_data(
+    start: Start, command: str
+) -> None:
+    cluster = start("--topic", "orders:1:1")
+    cluster.supervisor.suspend()
+    delete(cluster.directory / "lock")
+    delete(cluster.directory / "cluster.json")
+    result = kcluster(*command.split(), "-c", NAME)
+    assert result.returncode == 1
+    assert "is in use" in result.stderr or f"cluster {NAME} is running" in result.stderr
+    cluster.supervisor.resume()
+    assert "orders" in ok("topic", "ls", "-c", NAME)
+
+
 def test_the_supervisor_writes_lost_files_again_and_keeps_an_ephemeral_cluster(
     start: Start,
 ) -> None:
