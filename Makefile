@@ -30,7 +30,7 @@ SETUPS = setup-test setup-fuzz setup-browser setup-docs
 PARTS = part-core part-tools part-front-ends part-live part-macos
 
 .PHONY: up help setup check fix test test-all test-extended test-catalogue test-advice \
-	test-portable platform-packages postgres-package \
+	test-portable test-previous platform-packages postgres-package \
 	bench bench-kafka soak sim fuzz mutate mutants screenshots docs lock \
 	$(PLAIN_SUITES) $(SETUPS) $(PARTS)
 
@@ -41,7 +41,8 @@ help:
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-15s %s\n", $$1, $$2 }' Makefile
 	@echo
 	@echo "These suites take long or need other programs; see docs/internals/contributing.md:"
-	@echo $(PLAIN_SUITES) test-catalogue test-advice test-portable | fold -s -w 78 | sed 's/^/  /'
+	@echo $(PLAIN_SUITES) test-catalogue test-advice test-portable test-previous | \
+		fold -s -w 78 | sed 's/^/  /'
 	@echo
 	@echo "Each target sets up what it needs in $(VENV). PY=/path/to/python uses your own instead."
 
@@ -142,6 +143,16 @@ test-catalogue: $(TEST_READY)
 	$(PY) -m pytest -n 10 --maxschedchunk 1 \
 		tests/live/trials/test_catalogue.py::$(if $(ALL_TRIALS),$(ALL_TRIALS_TEST),$(OWN_TRIALS_TEST))
 	$(PY) -m pytest -n 4 --maxschedchunk 1 tests/live/trials/test_table_services.py
+
+# The examples and the manual of an earlier release, against this package. PREVIOUS is its tag or
+# its commit; the default is 0.2.0. Its package is left out, so that nothing can import it.
+PREVIOUS ?= 73ba7905
+test-previous: $(TEST_READY)
+	rm -rf build/previous && mkdir -p build/previous
+	git archive --output build/previous/files.tar $(PREVIOUS) README.md docs examples
+	tar -xf build/previous/files.tar -C build/previous
+	KCLUSTER_TEST_PREVIOUS=build/previous $(PY) -m pytest -n 3 --maxschedchunk 1 -ra \
+		tests/compat/previous
 
 # Each case has a cluster of its own, and mostly waits.
 test-advice: $(TEST_READY)

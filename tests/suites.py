@@ -25,6 +25,7 @@ MARKED_SUITES = (
     "machines",
     "image",
     "platforms",
+    "previous",
     "catalogue",
     "advice",
     "long",

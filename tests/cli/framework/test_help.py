@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shlex
 import subprocess
 import sys
 
@@ -12,8 +11,8 @@ import pytest
 from kcluster.basics.command_hints import COMMANDS, resolve_aliases
 from kcluster.cli import main
 from kcluster.cli.framework import command_loader, parameters
-from tests.support.cli.parsing import ALL, ROOT, examples, parse
-from tests.support.pages import PAGES, blocks
+from tests.support.cli.parsing import ALL, ROOT, command_lines_of, examples, parse
+from tests.support.pages import PAGES
 
 WIDTH_MAX = 100
 
@@ -36,19 +35,10 @@ def test_help_fits_and_has_examples_that_parse(
 
 
 def test_every_command_line_in_the_docs_is_valid() -> None:
-    text = "\n".join(
-        block.text for page in PAGES for block in blocks(page) if block.language == "sh"
-    )
-    lines = [words for line in text.replace("\\\n", " ").splitlines() if (words := shown(line))]
+    lines = [words for page in PAGES for words in command_lines_of(page)]
     assert len(lines) > 50
     for words in lines:
         parse(words)
-
-
-def shown(line: str) -> list[str]:
-    """The words after `kcluster` in a line of shell code."""
-    match = re.search(r"^(?:.*(?:\| |\$\())?kcluster ([^<>|]*?)(?:\)\".*|[<>|].*)?$", line)
-    return shlex.split(match[1], comments=True) if match else []
 
 
 @pytest.mark.extended

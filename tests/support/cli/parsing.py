@@ -6,10 +6,12 @@ import inspect
 import re
 import shlex
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 from kcluster.cli.framework import command_loader, parameters
 from kcluster.cli.framework.traits import traits_of
+from tests.support.pages import blocks
 
 
 def commands(command: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
@@ -37,6 +39,14 @@ def parse(words: list[str]) -> None:
         command = command.commands[rest[0]]
         rest = rest[1:]
     command.make_context(command.name, list(rest))
+
+
+def command_lines_of(page: Path) -> list[list[str]]:
+    """The words after `kcluster` in each line of the page's shell code, also with `no-run`."""
+    text = "\n".join(block.text for block in blocks(page) if block.language == "sh")
+    pattern = re.compile(r"^(?:.*(?:\| |\$\())?kcluster ([^<>|]*?)(?:\)\".*|[<>|].*)?$")
+    matches = map(pattern.search, text.replace("\\\n", " ").splitlines())
+    return [shlex.split(match[1], comments=True) for match in matches if match]
 
 
 def examples(path: tuple[str, ...]) -> list[list[str]]:

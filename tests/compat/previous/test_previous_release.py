@@ -1,0 +1,168 @@
+"""The examples and the manual of an earlier release work with this package.
+
+`make test-previous` checks out that release, and names its directory in KCLUSTER_TEST_PREVIOUS.
+The tests compare exit codes and the assertions of the examples, and not the output that a page
+shows. A failure has to be mended, unless it is a corrected wrong result.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.compat.clients import examples, install
+from tests.support.cli.parsing import ROOT as COMMAND_LINE
+from tests.support.cli.parsing import command_lines_of, parse
+from tests.support.live.page_scripts import check_blocks_run, runnable_blocks
+from tests.support.pages import ROOT
+from tests.test_released_names import lost_names
+
+pytestmark = [
+    pytest.mark.previous,
+    pytest.mark.timeout(install.INSTALL_S),
+    pytest.mark.usefixtures("live_home"),
+]
+
+RELEASE = ROOT / os.environ.get("KCLUSTER_TEST_PREVIOUS", "the release is not checked out")
+PAGES = sorted([*RELEASE.glob("README.md"), *RELEASE.glob("docs/**/*.md")])
+EXAMPLES = sorted(path.name for path in RELEASE.glob("examples/*/"))
+
+PARAMETER = r"[(,]\s*(\w+):"
+
+MODULES = {
+    "Chaos": "kcluster.cluster.chaos",
+    "ClientSettings": "kcluster.supervisor_client.client_settings",
+    "Faults": "kcluster.cluster.faults",
+    "InjectedFault": "kcluster.cluster.faults",
+}
+"""The classes of the Python API that no package exports, with their released modules."""
+
+PYTEST = "python -m pytest -p no:cacheprovider"
+MAVEN_TEST = "mvn -B --no-transfer-progress test"
+BOOTSTRAP = '--bootstrap "$KAFKA_BOOTSTRAP_SERVERS"'
+
+COMMANDS = {
+    "billing": PYTEST,
+    "exactly_once": PYTEST,
+    "go": "go test -trimpath -count=1 ./...",
+    "java": MAVEN_TEST,
+    "node": "npm install --ignore-scripts && npm test",
+    "orders": f"kcluster run -- sh -c 'python orders.py {BOOTSTRAP}'",
+    "page_views": (
+        f"kcluster run -- sh -ec 'python producer.py {BOOTSTRAP} --count 1000;"
+        f" python consumer.py {BOOTSTRAP} --count 1000 --record seen; python judge.py seen'"
+    ),
+    "quarkus": MAVEN_TEST,
+    "shipping": PYTEST,
+    "workers": PYTEST,
+}
+"""The shell command that runs each example in its directory."""
+
+NOT_RUN = {
+    "debezium": "it is only a Kafka client; make test-platforms runs today's",
+    "flink": "it is only a Kafka client; make test-platforms runs today's",
+    "spark": "it is only a Kafka client; make test-platforms runs today's",
+    "docker": "it builds the image from the repository; make test-image runs today's",
+    "metrics": "it has only files for Prometheus and Grafana",
+    "screenshots": "it is a tool for the manual, and uses no public names",
+}
+
+RUNS_ASYNC_TESTS = """
+import asyncio, inspect
+
+def pytest_pyfunc_call(pyfuncitem):
+    test = pyfuncitem.obj
+    if inspect.iscoroutinefunction(test):
+        names = inspect.signature(test).parameters
+        asyncio.run(test(*(pyfuncitem.funcargs[name] for name in names)))
+        return True
+"""
+"""This conftest.py stands in for pytest-asyncio, which the tests of kcluster do not install."""
+
+TESTS_IN_PAGES = [
+    pytest.param(block.text, id=f"{page.name}-{number}")
+    for page in PAGES
+    for number, block in enumerate(runnable_blocks(page))
+    if block.language == "python" and "def test_" in block.text
+]
+
+
+def test_the_release_is_checked_out() -> None:
+    assert PAGES and EXAMPLES and TESTS_IN_PAGES, "run make test-previous"
+    assert not (RELEASE / "kcluster").exists()
+
+
+@pytest.mark.parametrize("name", EXAMPLES)
+def test_the_example_works(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    if name in NOT_RUN:
+        pytest.skip(f"{name}: {NOT_RUN[name]}")
+    monkeypatch.setattr(examples, "RUN_S", install.INSTALL_S)
+    folder = shutil.copytree(RELEASE / "examples" / name, tmp_path / name)
+    examples.check_passes(["sh", "-ec", COMMANDS[name]], folder)
+
+
+@pytest.mark.parametrize("page", list(filter(runnable_blocks, PAGES)), ids=lambda page: page.name)
+def test_the_blocks_of_the_page_run(page: Path, tmp_path: Path) -> None:
+    check_blocks_run(runnable_blocks(page), tmp_path)
+
+
+@pytest.mark.parametrize("text", TESTS_IN_PAGES)
+def test_a_test_that_the_page_shows_passes(text: str, tmp_path: Path) -> None:
+    """As a script, such a block only defines its test. One of them starts the billing service."""
+    shutil.copy(RELEASE / "examples/billing/billing.py", tmp_path)
+    (tmp_path / "conftest.py").write_text(RUNS_ASYNC_TESTS)
+    (tmp_path / "test_page.py").write_text(text, "utf-8")
+    examples.check_passes(PYTEST.split(), tmp_path)
+
+
+def test_each_command_line_of_the_manual_is_valid() -> None:
+    """This includes the blocks that are not run, and the examples of all help texts."""
+    lines = [words for page in PAGES for words in command_lines_of(page)]
+    assert len(lines) > 300
+    for words in lines:
+        parse(words)
+
+
+def names_in(reference: str) -> str:
+    """Return the classes of the page on the Python API, in the format of `released_names.txt`."""
+    listing = ""
+    package = "kcluster.cluster"
+    for title, text in re.findall(r"^###? (.+)\n((?:(?!###? ).*\n)*)", reference, re.MULTILINE):
+        if title == "Clients" or "kcluster.client" in title:
+            package = "kcluster.client"
+        elif "kcluster.cluster" in title:
+            package = "kcluster.cluster"
+        name = title.removeprefix(f"{package}.")
+        attributes = text.split("\n#### ")[0].rpartition("these attributes:")[2]
+        members = re.findall(r"^- `(\w+)[`:]", attributes, re.MULTILINE)
+        for method, code in re.findall(r"^#### \w+\.(\w+)\n\n```.*\n([^`]*)", text, re.MULTILINE):
+            members.append(f"{method}({' '.join(re.findall(PARAMETER, code))})")
+        if members and name.isidentifier():
+            listing += f"{MODULES.get(name, package)}.{name}: {' '.join(members)}\n"
+    return listing
+
+
+def test_each_class_still_has_its_members_and_their_parameters() -> None:
+    listing = names_in((RELEASE / "docs/reference/python-api.md").read_text("utf-8"))
+    assert len(listing.splitlines()) > 50
+    assert list(lost_names(listing)) == []
+
+
+def test_each_command_still_has_its_options() -> None:
+    reference = (RELEASE / "docs/reference/commands.md").read_text("utf-8")
+    sections = re.findall(r"^#+ kcluster (.+)\n((?:(?!#+ kcluster ).*\n)*)", reference, re.M)
+    assert len(sections) > 50
+    lost = []
+    for name, text in sections:
+        command = COMMAND_LINE
+        for word in name.split():
+            command = command.commands[word]
+        today = {flag for option in command.params for flag in option.opts + option.secondary_opts}
+        for flags in re.findall(r"^- `(-[^`]*)`:", text, re.MULTILINE):
+            released = re.findall(r"(?:^|, |/ )(--?[\w-]+)", flags)
+            lost += [f"{name} {flag}" for flag in released if flag not in today]
+    assert lost == []
