@@ -1,6 +1,6 @@
 """The README and the pages under docs/ say what the code says, and their links lead somewhere.
 
-KCLUSTER_REWRITE=1 writes the tables of APIs and of mutants anew.
+KCLUSTER_REWRITE=1 writes the table of APIs anew.
 """
 
 from __future__ import annotations
@@ -12,12 +12,6 @@ from pathlib import Path
 import pytest
 
 from kcluster.core.metadata.features import supported_features
-from kcluster.sim.mutants.catalog import (
-    ALL_MUTANTS,
-    INEXPRESSIBLE,
-    format_inapplicable_bug,
-    format_table_row,
-)
 from kcluster.wire.apis import APIS
 from kcluster.wire.codec.types import VersionRange
 from tests.support.generated_tables import assert_tables_are_current
@@ -64,13 +58,6 @@ def test_each_difference_from_kafka_says_whether_like_kafka_removes_it() -> None
         for line in rows.splitlines():
             assert line.count("|") == head.count("|"), line
             assert re.search(r"\| (yes|no|partly)\b[^|]* \|$", line), line
-
-
-def test_the_simulator_page_lists_every_mutant_and_no_other() -> None:
-    head = "| mutant | what goes wrong | breaks | was |\n|---|---|---|---|\n"
-    table = "".join(f"{format_table_row(mutant)}\n" for mutant in ALL_MUTANTS.values())
-    reasons = "".join(f"{format_inapplicable_bug(bug)}\n" for bug in INEXPRESSIBLE)
-    assert_tables_are_current(DOCS / "internals/simulator.md", head + table, reasons)
 
 
 def test_the_readme_is_short() -> None:

@@ -6,7 +6,7 @@
 Each shape has a tenth of the largest input, and then the largest: 16 MB or 20,000 records. A
 program copies the records, and adds a field that differs in each run. The trials are `hold-one` and
 `no-commit`, of which the second has duplicates. The figures are those of the command's own process,
-without brokers and without the program. docs/internals/benchmarks.md has the last ones.
+without brokers and without the program.
 """
 
 from __future__ import annotations

@@ -102,8 +102,8 @@ def load(
     --share, it is also 11 if a record is delivered after its acknowledged acceptance or too often,
     or is archived too early.
 
-    To save CPU time, an idempotent producer with --acks all sends its records in rounds of up to 40
-    ms. With a higher --rate, rounds are shorter, and more faults hit a request in flight.
+    To save CPU time, an idempotent producer with --acks all sends its records in rounds. With a
+    higher --rate, rounds are shorter, and more faults hit a request in flight.
 
     --transactions also fences some producers. The report counts the records that fail on purpose
     as ABORTED_ON_PURPOSE and PRODUCER_FENCED, and has no time without service. With --bootstrap,
