@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from kcluster.cluster import AsyncCluster, Cluster
     from kcluster.tools.trials.engine import run_trials
 
-__version__ = "0.2.0"
+__version__ = "0.3.0"
 
 __all__ = ["AsyncCluster", "Cluster", "run_trials"]
 
