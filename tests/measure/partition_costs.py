@@ -9,7 +9,13 @@ that they wrote with system calls, and the number of brokers that were fenced. A
 file has changed for `QUIET_S`, so that work that a broker has put off counts too. It exits with 1
 if a broker was fenced, or if an idle cluster has changed a file.
 
-A run takes about five minutes. docs/internals/benchmarks.md has the figures.
+A run takes about five minutes. On two cores, with 100 and with 1,000 partitions:
+
+    step                                     CPU time         written
+    start after a clean shutdown             1.0 s, 5.5 s     6.3 MB, 9.9 MB
+    an idle minute                           0.5 s, 2.1 s     no file
+    a broker returns with an old directory   1.1 s, 6.1 s     0.37 MB, 4.4 MB
+    DeleteRecords for all partitions         1.3 s, 3.1 s     0.57 MB, 3.1 MB
 """
 
 from __future__ import annotations

@@ -6,7 +6,8 @@
 Each shape has a tenth of the largest input, and then the largest: 16 MB or 20,000 records. A
 program copies the records, and adds a field that differs in each run. The trials are `hold-one` and
 `no-commit`, of which the second has duplicates. The figures are those of the command's own process,
-without brokers and without the program.
+without brokers and without the program. On two cores, the largest input takes up to about a minute
+and 500 MB.
 """
 
 from __future__ import annotations

@@ -6,6 +6,9 @@
 The last state of each id is written straight into `__transaction_state` of a new cluster with 3
 brokers, which are then restarted. Prints the memory for each id, the seconds that commands take
 while one transaction is open, and how long the ids of a killed broker have no coordinator.
+
+On two cores, a day of ids takes about 1 GB. Loading them takes seconds after the kill of one
+broker, and half a minute after that of all.
 """
 
 from __future__ import annotations

@@ -109,7 +109,7 @@ def sim(
     """Test kcluster itself in a simulation with faults.
 
     A simulated cluster writes and reads records while processes, disks and the network fail. Then
-    all faults end, and the cluster has to recover. The invariants of docs/internals/invariants.md
+    all faults end, and the cluster has to recover. Most invariants of docs/internals/invariants.md
     are checked after every step. A seed decides everything that happens, so each run can be
     repeated. The exit code is 11 if a check fails.
 

@@ -77,7 +77,8 @@ class TrialPlan(msgspec.Struct, frozen=True, kw_only=True):
     cluster: Mapping[str, Any] = {}
     """Arguments of `Cluster`."""
     timeout: float = 75
-    """How long the program may take to start, to commit again, or to bring a new result."""
+    """How long the program may take to start, to commit again, or to bring a new result. The
+    default outlasts an abandoned transaction, which brokers abort up to 10 s after its 60 s."""
     settle: float = 2
     """For how long the program must write nothing before its results count as complete."""
     refuse_for: float | None = None

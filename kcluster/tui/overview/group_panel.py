@@ -74,6 +74,8 @@ def _one_line(watch: GroupWatch, groups: Sequence[WatchedGroup], width: int) -> 
 
 
 def _trend_label(group: WatchedGroup) -> Span:
+    """Return the words after a group's lag. The lag is not known while the group coordinator does
+    not respond, and may be more while the end of a partition is unknown."""
     history = group.history
     if history.lag is None:
         return "not known", "warn"

@@ -141,7 +141,8 @@ class _Lists:
         return is_irregular and self.look_like_batches(input_count)
 
     def look_like_batches(self, input_count: int) -> bool:
-        """Whether the lists have two of the three signs of a batch.
+        """Whether the lists have two of the three signs of a batch: the envelopes do not tell the
+        results apart, the elements differ, and there are few results for the input.
 
         The lists are no batches if one of them is empty and its envelope is a result in itself.
         """
