@@ -139,7 +139,9 @@ postgres-package:
 # extended suite has. They mostly wait. ALL_TRIALS=1 takes some of the services through all trials.
 OWN_TRIALS_TEST = test_the_trials_that_concern_a_service_give_its_exit_code
 ALL_TRIALS_TEST = test_all_trials_give_a_service_the_same_exit_code
-test-catalogue: $(TEST_READY)
+test-catalogue: $(TEST_READY) postgres-package
+	@{ command -v redis-server && command -v curl; } >/dev/null 2>&1 || \
+		$(AS_ROOT) sh -c 'apt-get update && apt-get install -y redis-server curl'
 	$(PY) -m pytest -n 10 --maxschedchunk 1 \
 		tests/live/trials/test_catalogue.py::$(if $(ALL_TRIALS),$(ALL_TRIALS_TEST),$(OWN_TRIALS_TEST))
 	$(PY) -m pytest -n 4 --maxschedchunk 1 tests/live/trials/test_table_services.py

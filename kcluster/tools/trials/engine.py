@@ -41,7 +41,7 @@ from kcluster.tools.trials.history_file import save_histories
 from kcluster.tools.trials.plan import TrialPlan, read_input_file
 from kcluster.tools.trials.printing import report_formats, report_text
 from kcluster.tools.trials.printing.progress_log import ProgressLog, describe_estimate
-from kcluster.tools.trials.reference_runs import run_reference
+from kcluster.tools.trials.reference_runs import is_batch_job, run_reference
 from kcluster.tools.trials.report import Report
 from kcluster.tools.trials.run import ProgramExited
 from kcluster.tools.trials.shared_setup import SharedSetup
@@ -250,10 +250,12 @@ def _run_first_references(setup: SharedSetup) -> str:
             else:
                 is_alone = True
                 why_alone = "two instances cannot run together; if they need a port, use $PORT"
-            references.clear()
-            setup.stops.clear()
         else:
-            return why_alone
+            if not is_batch_job(setup, pace, references):
+                return why_alone
+            is_job = True
+        references.clear()
+        setup.stops.clear()
 
 
 def _what_runs_share(setup: SharedSetup) -> str:

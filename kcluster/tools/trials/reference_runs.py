@@ -20,6 +20,7 @@ from kcluster.tools.trials.checker.fault_points import BREAK, Target, TargetKind
 from kcluster.tools.trials.checker.history import (
     CommitExtent,
     Ended,
+    Exited,
     History,
     InputGiven,
     InputRejected,
@@ -87,6 +88,21 @@ def run_reference(
         setup.warn(OFFSET_ZERO_WARNING)
         return run_reference(setup, pace, number, lines)
     return history
+
+
+def is_batch_job(setup: SharedSetup, pace: Pace, references: Sequence[History]) -> bool:
+    """Whether a program that has run as a service in the references is a batch job after all.
+
+    A job gets through them by luck if each portion arrives before it has noticed the end of its
+    input. So if it has exited at the end, it runs once more, without input. A service that exits
+    after a number of records keeps running then."""
+    if pace.is_job or not any(history.events_of(Exited) for history in references):
+        return False
+    with open_run(setup, History(), pace) as run:
+        run.launch("first")
+        run.await_reading()
+        run.wait(lambda: run.progress.exit is not None, 2 * run.plan.settle)
+        return run.instance.exit_code == 0
 
 
 def ask_program(setup: SharedSetup, profile: Profile, question: Question) -> History:

@@ -135,6 +135,7 @@ CATALOGUE = [
     Entry("never exit records assigns latest", BROKEN, "hold-one", "lost", SOON),
     Entry("saved-after exit rows assigns", NO_VERDICT, "hold-one"),
     Entry("after exit records job", HELD, "hold-one refuse", **ALL),
+    Entry("after exit records job lingers", HELD, "hold-one deploy", says="the program is a job"),
     Entry("after exit upserts job assigns no-keys", HELD, "hold-one", "", ONE),
     Entry("before exit records job", BROKEN, "hold-one", "lost"),
     Entry("after ignore records job assigns", BROKEN, "refuse", "lost"),

@@ -303,11 +303,14 @@ class Service:
         if self.commit == "two-phase":
             self.two_phase.publish_offsets()
         finished = set()
-        while "job" not in self.habits or finished < self.input_partitions:
+        idle_polls = 0
+        patience = 5 if "lingers" in self.habits else 0
+        while "job" not in self.habits or finished < self.input_partitions or idle_polls < patience:
             self.commit_finished()
             events = self.consumer.consume(1 if "one-by-one" in self.habits else 500, 0.2)
             if records := [event for event in events if not event.error()]:
                 COMMITS[self.commit](self, records)
+            idle_polls = 0 if events else idle_polls + 1
             finished |= {
                 event.partition() for event in events if event.error() == KafkaError._PARTITION_EOF
             }

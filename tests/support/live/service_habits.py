@@ -18,6 +18,7 @@ HABITS = {
     "hangs-after-failure": "Once a write has failed in any run, it does not start in a new one.",
     "assigns": "It assigns its partitions itself, and joins no group.",
     "job": "It exits with 0 when it has read all input.",
+    "lingers": "As a job, it exits only when no input has come for a second.",
     "lease": "The relay of its outbox sends a row again only 10 s after it has claimed it.",
     "no-tombstones": "A tombstone makes it exit.",
     "tombstone-drops-batch": "A tombstone makes it drop all records that it has read with it.",
