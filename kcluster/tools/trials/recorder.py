@@ -125,6 +125,7 @@ class Recorder:
         if self._dependencies.new_request_count != self._new_request_count:
             self._new_request_count = self._dependencies.new_request_count
             self.record(Worked)
+        self._observe_failed_request()
         try:
             self._feeder.refresh_progress()
             self._observe_commits()
@@ -134,6 +135,14 @@ class Recorder:
             return
         if self.now_s - self._listed_s >= max(CLIENTS_S, self.progress.quiet_s(self.now_s) / 2):
             self.observe_clients()
+
+    def _observe_failed_request(self) -> None:
+        """Note whether the request of the fault point has come again. That decides which values
+        are explained, and so whether the run still has to wait for results."""
+        trial = self.history.trial
+        fault = trial.point_fault if trial else None
+        if fault and (relay := self._dependencies.relays.get(fault.point.target.name)):
+            self.history.has_abandoned_request = relay.has_abandoned_request
 
     def _observe_commits(self) -> None:
         feeder = self._feeder

@@ -214,8 +214,6 @@ class SweepRunner:
         except Unhealthy as error:
             self._leave_out_point(point, Abandoned(Obstacle.ENDED_EARLY, error.what))
             raise
-        if relay := run.dependencies.relays.get(point.target.name):
-            history.has_abandoned_request = relay.has_abandoned_request
         del self._open[point.identity]
         if not self._is_ready_for_check(history):
             self._unjudged = history
@@ -245,6 +243,8 @@ class SweepRunner:
     def _can_go_on(self, run: ProgramRun, report: TrialReport) -> bool:
         """Whether the program and its results are as they would be without the fault, apart from
         repeated results that can hide no loss."""
+        if report.outcome == "inconclusive":  # Its remainder would be blamed on the next point.
+            return False
         history = run.history
         is_behind = self._profile.pace.commits is CommitExtent.ALL and not run.is_all_committed
         has_later_input = len(history.events_of(InputGiven)) > 2
