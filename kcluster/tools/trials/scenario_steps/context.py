@@ -2,7 +2,7 @@
 
 The input comes in three portions: one before the fault, one under it, and one after the repair. A
 fault is set before its records exist, and each next step waits for what the brokers see. So the
-outcome does not depend on how fast the program or the machine is.
+steps keep their order on a slow machine, as long as the program stays within its time limits.
 """
 
 from __future__ import annotations
