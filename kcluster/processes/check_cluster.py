@@ -14,7 +14,7 @@ from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.diagnosis.texts import describe_warnings, explain_problems
 from kcluster.processes.check_machine import OK, WARNING, WRONG, DoctorFinding
 from kcluster.processes.datadir import certificates
-from kcluster.processes.datadir.workdir import is_locked, process_name
+from kcluster.processes.datadir.workdir import process_name
 from kcluster.processes.network.listeners import (
     broker_port_problem,
     check_hosts_bindable,
@@ -124,8 +124,7 @@ def _check_stopped_cluster(
         yield DoctorFinding(what, OK, f"stopped, {brokers}, in {directory}")
     for id in stored.server_ids:
         data_dir = directory / process_name(id)
-        if is_locked(data_dir):
-            pid = server_pid(data_dir)
+        if (pid := server_pid(data_dir)) is not None:
             holder = f"pid {pid}" if pid else "a process"
             text = f"{data_dir} is locked by {holder}, although its supervisor has exited"
             yield DoctorFinding(process_name(id), WRONG, text, f"kcluster down --force -c {name}")

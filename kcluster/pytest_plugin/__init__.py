@@ -96,7 +96,7 @@ def pytest_report_header(config: pytest.Config) -> str | None:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Print each note once that `summary.py` has added to the reports of tests."""
+    """Print the notes that `summary.py` has added to the reports of tests, without repetitions."""
     reports = (report for reports in terminalreporter.stats.values() for report in reports)
     notes = {note for report in reports for note in getattr(report, "kcluster_notes", ())}
     if notes:

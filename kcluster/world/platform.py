@@ -246,11 +246,11 @@ def lock_directory(path: str | Path) -> int | None:
 
 
 def claim_directory(path: str | Path) -> int | None:
-    """Like `lock_directory`, but other programs may lock the directory with flock(2) meanwhile.
+    """Lock a directory as `lock_directory` does, but let other programs use flock(2) on it.
 
     A claim is an open file description lock (fcntl_locking(2)), which Linux keeps apart from those
     of flock. It is a read lock, because a directory cannot be opened for writing. So two processes
-    can set it at once, and then both give way. Other systems have one kind of lock, and use it."""
+    can set it at once, and then both give way. Other systems use `lock_directory`."""
     if not IS_LINUX:
         return lock_directory(path)
     fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
@@ -265,7 +265,7 @@ def claim_directory(path: str | Path) -> int | None:
 
 
 def is_directory_claimed(path: str | Path) -> bool:
-    """Whether a process has the descriptor of `claim_directory`. False if it cannot be opened."""
+    """Whether a process has claimed the directory. It is False if that cannot be opened."""
     try:
         fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     except OSError:

@@ -62,6 +62,7 @@ from kcluster.supervisor_client.cluster_file import (
     read_cluster,
     read_if_locked,
     security_dir,
+    server_pid,
 )
 from kcluster.supervisor_client.deletion import Caller, DeletionPermit, permit_deletion
 from kcluster.supervisor_client.directories import (
@@ -192,7 +193,7 @@ class Workdir:
         and their ports."""
 
         def running_servers() -> list[int]:
-            return [id for id in stored.server_ids if is_locked(self.data_dir(id))]
+            return [id for id in stored.server_ids if server_pid(self.data_dir(id)) is not None]
 
         have_exited = clock.wait_until(lambda: not running_servers(), SERVERS_END_S)
         running = [] if have_exited else running_servers()
@@ -465,16 +466,6 @@ def process_name(process_id: int) -> str:
 
 
 # --- small parts --------------------------------------------------------------------------
-
-
-def is_locked(data_dir: Path) -> bool:
-    """Whether a server process has locked this data directory."""
-    if not data_dir.is_dir():
-        return False
-    fd = platform.lock_directory(data_dir)
-    if fd is not None:
-        os.close(fd)
-    return fd is None
 
 
 def _create_and_lock(name: str, directory: Path) -> tuple[int, int]:

@@ -221,12 +221,6 @@ def _format_seed_count(searches: Sequence[SeedSearchResult]) -> str:
     return f"{median(search.seeds for search in searches):g}"
 
 
-def format_table_row(mutant: Mutant) -> str:
-    """The first columns of the mutant's row in the table: those that do not depend on seeds."""
-    bugs = ", ".join(mutant.bugs) or "-"
-    return f"| `{mutant.name}` | {mutant.description} | {mutant.breaks} | {bugs} |"
-
-
 def format_inapplicable_bug(bug: str) -> str:
     return f"- {bug}: {INEXPRESSIBLE[bug]}."
 
@@ -236,9 +230,10 @@ def format_result(
 ) -> str:
     seeds = _format_seed_count(searches)
     detectors = "; ".join(dict.fromkeys(search.catch.by for search in searches if search.catch))
-    if is_markdown:
-        return f"{format_table_row(mutant)} {seeds} | {detectors} |"
     bugs = ", ".join(mutant.bugs) or "-"
+    if is_markdown:
+        cells = (f"`{mutant.name}`", mutant.description, mutant.breaks, bugs, seeds, detectors)
+        return f"| {' | '.join(cells)} |"
     return f"{mutant.name:32} {seeds:>12}  {mutant.breaks:26} {bugs:24} {detectors}"
 
 

@@ -32,6 +32,7 @@ PAGES = sorted([*RELEASE.glob("README.md"), *RELEASE.glob("docs/**/*.md")])
 EXAMPLES = sorted(path.name for path in RELEASE.glob("examples/*/"))
 
 PARAMETER = r"[(,]\s*(\w+):"
+"""This pattern finds the names of the parameters in a signature."""
 
 MODULES = {
     "Chaos": "kcluster.cluster.chaos",
@@ -68,7 +69,7 @@ NOT_RUN = {
     "spark": "it is only a Kafka client; make test-platforms runs today's",
     "docker": "it builds the image from the repository; make test-image runs today's",
     "metrics": "it has only files for Prometheus and Grafana",
-    "screenshots": "it is a tool for the manual, and uses no public names",
+    "screenshots": "it makes the pictures of our manual, and is no example for users",
 }
 
 RUNS_ASYNC_TESTS = """
