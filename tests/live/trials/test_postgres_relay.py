@@ -7,6 +7,7 @@ import socket
 import subprocess
 import uuid
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
@@ -99,14 +100,18 @@ def test_a_client_that_needs_tls_is_recognised(databases, relay) -> None:
 
 
 def test_a_statement_can_be_cancelled(databases, relay) -> None:
-    name = databases.database
-    with connect(relay, name) as waiting, connect(relay, name, autocommit=True) as watching:
-        waiting.pgconn.send_query(b"select pg_sleep(60)")
+    """psycopg's `cancel` and `pgconn.get_result` wait with the GIL, which the relay needs."""
+    with (
+        connect(relay, databases.database, autocommit=True) as waiting,
+        connect(relay, databases.database, autocommit=True) as watching,
+        ThreadPoolExecutor() as pool,
+    ):
+        statement = pool.submit(waiting.execute, "select pg_sleep(60)")
         sleeping = "select from pg_stat_activity where wait_event = 'PgSleep'"
         wait_until(lambda: watching.execute(sleeping).rowcount)
-        waiting.cancel_safe()  # `cancel` keeps the GIL, which the relay needs.
-        assert b"canceling statement" in waiting.pgconn.get_result().error_message
-        waiting.close()
+        waiting.cancel_safe()
+        with pytest.raises(psycopg.errors.QueryCanceled, match="user request"):
+            statement.result()
     assert not relay.refusal
 
 
