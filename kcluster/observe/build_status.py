@@ -165,6 +165,7 @@ def build_snapshot(
         at_ms=now_ms,
         events=description.events,
         faults=description.faults,
+        fault_ended_ms=description.fault_ended_ms,
         clock_ahead_ms=image.clock.ahead_ms if image is not None else 0,
         topic_settings={
             name: settings for (kind, name), settings in configs.items() if kind == TOPIC_RESOURCE
@@ -347,6 +348,7 @@ class PartitionStatusCache:
         leader = leading.replicas.get(key) if leading is not None else None
         if leader is not None and leader.transaction is not None:
             self._open.add(key)
+        live_leader = leader if leading is not None and leading.is_current else None
         topic, partition = key
         return PartitionStatus(
             topic=topic,
@@ -366,6 +368,8 @@ class PartitionStatusCache:
             held_back=find_blocking_transaction(leader, transactions, now_ms),
             min_isr=min(self._min_isr[topic], len(state.replicas)),
             last_known_elr=sorted(state.last_known_elr),
+            stalled_by=live_leader.stalled_by if live_leader else [],
+            throttled=live_leader.throttled if live_leader else [],
         )
 
     def _update_totals(self) -> None:
@@ -483,6 +487,7 @@ def _broker_status(
         recovered_percent=recovered_percent,
         start_failure=info.start_failure,
         disabling_faults=info.disabling_faults,
+        drops_clients=info.drops_clients,
     )
 
 

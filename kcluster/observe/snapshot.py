@@ -70,6 +70,11 @@ class PartitionStatus(msgspec.Struct, frozen=True, gc=False):
     are refused."""
     last_known_elr: list[int] = []
     """The replicas that were in sync until they may have lost records (KIP-966)."""
+    stalled_by: list[int] = []
+    """The brokers that the high watermark waits for, if it has stood still for 10 s below the log
+    end offset."""
+    throttled: list[int] = []
+    """The brokers whose replicas catch up at a throttled rate."""
 
     @property
     def tp(self) -> TopicPartition:
@@ -172,6 +177,8 @@ class BrokerStatus(msgspec.Struct, frozen=True):
     disabling_faults: list[int] = []
     """The numbers of the faults that fail its writes to disk, or cut it off from the
     coordinator."""
+    drops_clients: bool = False
+    """Whether a fault keeps all its responses from clients."""
 
     @property
     def has_responded(self) -> bool:
@@ -266,6 +273,8 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
     """Number of events since the supervisor started, by kind: IsrShrunk, Elected, ..."""
     faults: list[ActiveFault] = []
     """The faults that `kcluster fault` has begun. They are no problems by themselves."""
+    fault_ended_ms: int = 0
+    """Wall clock time at which a fault has last ended; 0 if none has."""
     clock_ahead_ms: int = 0
     """How far the cluster's clock was moved ahead of the real time."""
     topic_settings: dict[str, dict[str, str]] = {}

@@ -14,6 +14,7 @@ from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import join_with_and
 from kcluster.cluster.faults import Faults
 from kcluster.cluster.operations.leader_ahead import kill_leader_ahead_of_isr
+from kcluster.cluster.operations.reassigner import Reassigner
 from kcluster.cluster.operations.repair import repair
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.observe.diagnosis.steps import Action, Step
@@ -152,6 +153,15 @@ def repair_action(view: View) -> ClusterAction:
     return ClusterAction(command, -1, "repairing", "all processes run", repair_cluster)
 
 
+def _unthrottle_action(view: View, step: Step) -> ClusterAction:
+    def unthrottle() -> None:
+        with ProcessConnections.for_cluster(view.name) as connections:
+            Reassigner(connections).unthrottle()
+
+    command = _command_line(view, step.words)
+    return ClusterAction(command, -1, "removing the throttle", "no throttle is set", unthrottle)
+
+
 def step_action(view: View, step: Step) -> ClusterAction:
     """Return the action that takes a step of the diagnosis."""
     ids = list(step.ids)
@@ -166,6 +176,8 @@ def step_action(view: View, step: Step) -> ClusterAction:
             return process_action(view, c.Restart(ids))
         case Action.START_REGISTRY:
             return repair_action(view)
+        case Action.UNTHROTTLE:
+            return _unthrottle_action(view, step)
     assert_never(step.action)
 
 

@@ -197,3 +197,41 @@ def test_a_broker_that_is_cut_off_may_still_act_as_a_leader(state, fault, expect
 def test_new_idempotent_producers_need_the_coordinator() -> None:
     lines = describe_availability(cluster(coordinator={"state": "killed"}))
     assert any(line.startswith("new idempotent producers may wait") for line in lines)
+
+
+SLOW_CLIENTS = ActiveFault(1, "clients", "2", "delays all responses by 200 ms", since_ms=0)
+STALL = "the high watermark of t-0 stands still"
+
+
+def stalled(*, fault_ended_ms=0, **changes) -> ClusterSnapshot:
+    """A minute after the start, the high watermark waits for broker 2."""
+    snapshot = cluster(stalled_by=[2], **changes)
+    return with_health(replace(snapshot, at_ms=60_000, fault_ended_ms=fault_ended_ms))
+
+
+@pytest.mark.parametrize("changes", [{}, {"faults": [SLOW_CLIENTS]}, {"fault_ended_ms": 40_000}])
+def test_a_stall_that_nothing_explains_degrades_the_cluster(changes) -> None:
+    snapshot = stalled(**changes)
+    assert (snapshot.health, snapshot.problems) == ("degraded", [STALL])
+    assert next(describe_availability(snapshot)).startswith("writes with acks=all wait: t-0")
+    assert "needs no command" not in advice(snapshot)
+
+
+@pytest.mark.parametrize(
+    ("changes", "problems"),
+    [
+        ({"faults": [CUT_LINK]}, []),
+        ({"fault_ended_ms": 59_000}, []),
+        ({"brokers": {2: {"since_ms": 59_000}}}, []),
+        ({"brokers": {2: {"state": "paused"}}}, ["broker 2 is paused"]),
+    ],
+)
+def test_an_explained_stall_is_reported_and_leaves_the_health_to_its_cause(changes, problems):
+    snapshot = stalled(**changes)
+    assert (snapshot.is_healthy, snapshot.problems) == (not problems, problems)
+    assert texts.describe_problem(diagnose(snapshot)[-1]) == f"{STALL}, waiting for broker 2"
+
+
+@pytest.mark.parametrize(("adding", "expected"), [([], ["reassign --throttle none"]), ([3], [])])
+def test_a_throttle_gets_a_step_unless_it_only_slows_down_a_reassignment(adding, expected):
+    assert steps(cluster(isr=[1, 2], throttled=[3], adding=adding)) == expected

@@ -152,6 +152,8 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True, kw_only=True):
         for replica in self._state.replicas.values():
             if replica.offline:
                 continue
+            if replica.leader is not None:
+                replica.leader.count_wait(PROBE_INTERVAL_MS)
             self._checkpoints.add_log_start_early(replica.log)
             if replica.log.config.flush_ms < LONG_MAX:
                 self.schedule_flush(replica, turn)

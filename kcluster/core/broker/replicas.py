@@ -42,7 +42,6 @@ from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.replication.replica import Replica
 from kcluster.core.turn import Delete, Rename, Replace, SyncCompleted, Turn
 from kcluster.errors import CorruptLogError, errno_name
-from kcluster.wire.bus.monitoring import OldestTransaction, ReplicaState
 from kcluster.wire.bus.servers import LogEnd
 
 _METADATA_LOG: Final = "__cluster_metadata"
@@ -464,41 +463,6 @@ class LocalReplicas(msgspec.Struct, eq=False):
         turn.disk.append(Rename(directory, target))
         self.moved.add(directory)
         return target
-
-    # --- status ---------------------------------------------------------------------------
-
-    def describe(self, replica: Replica) -> ReplicaState:
-        log = replica.log
-        if replica.offline:
-            role = "offline"
-        elif replica.leader:
-            role = "leader"
-        else:
-            role = "follower"
-        state = replica.state
-        is_unassigned = state is None and not replica.offline
-        return ReplicaState(
-            topic=replica.tp.topic,
-            partition=replica.tp.partition,
-            role=role,
-            leader_epoch=replica.leader_epoch,
-            log_start_offset=log.log_start_offset,
-            log_end_offset=log.log_end_offset,
-            high_watermark=log.high_watermark,
-            size_bytes=log.size_bytes,
-            segments=list(log.segment_sizes()),
-            is_in_sync=replica.is_in_sync and not replica.offline,
-            problem="unassigned" if is_unassigned else replica.offline,
-            transaction=_oldest_transaction(replica) if replica.leader else None,
-        )
-
-
-def _oldest_transaction(replica: Replica) -> OldestTransaction | None:
-    producers = replica.log.producers
-    for producer_id, first_offset in producers.transactions.open.items():
-        timestamp = producers.last_timestamp(producer_id)
-        return OldestTransaction(first_offset, producer_id, timestamp)
-    return None
 
 
 def _is_older_than_metadata(replica: Replica, state: PartitionChanged) -> bool:

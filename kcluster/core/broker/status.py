@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.transactions import TransactionCoordinator
     from kcluster.core.replication.follower import IncomingStreams
     from kcluster.core.replication.push_sessions import OutgoingStreams
+    from kcluster.core.replication.throttle import Throttles
 
 CONNECTIONS_MAX: Final = 1_000
 """How many connections a response describes."""
@@ -146,17 +147,17 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
         removed_partitions = [tp for tp in self._sent if tp not in self._state.replicas]
         changed = []
         for tp, replica in self._state.replicas.items():
-            fingerprint = _status_fingerprint(replica)
+            fingerprint = _status_fingerprint(replica, self._outgoing.throttles)
             if self._sent.get(tp) != fingerprint:
                 self._sent[tp] = fingerprint
-                changed.append(self._replica_set.describe(replica))
+                changed.append(self._describe_replica(replica))
         for tp in removed_partitions:
             del self._sent[tp]
         return changed, removed_partitions
 
     def _full_status(self, request: int, number: int, turn: Turn) -> monitoring.Replicas:
         replicas = sorted(self._state.replicas.items())
-        all_states = [self._replica_set.describe(replica) for _, replica in replicas]
+        all_states = [self._describe_replica(replica) for _, replica in replicas]
         counters = self._collect_counters(turn.now_ms)
         transactions = self._open_transactions(turn)
         return self._status_message(
@@ -219,9 +220,45 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
             replication_bytes_out=self._outgoing.pushed_bytes,
         )
 
+    def _describe_replica(self, replica: Replica) -> monitoring.ReplicaState:
+        log = replica.log
+        leader = replica.leader
+        if replica.offline:
+            role = "offline"
+        elif leader:
+            role = "leader"
+        else:
+            role = "follower"
+        state = replica.state
+        is_unassigned = state is None and not replica.offline
+        return monitoring.ReplicaState(
+            topic=replica.tp.topic,
+            partition=replica.tp.partition,
+            role=role,
+            leader_epoch=replica.leader_epoch,
+            log_start_offset=log.log_start_offset,
+            log_end_offset=log.log_end_offset,
+            high_watermark=log.high_watermark,
+            size_bytes=log.size_bytes,
+            segments=list(log.segment_sizes()),
+            is_in_sync=replica.is_in_sync and not replica.offline,
+            problem="unassigned" if is_unassigned else replica.offline,
+            transaction=_oldest_transaction(replica) if leader else None,
+            stalled_by=leader.stalled_by() if leader else [],
+            throttled=self._outgoing.throttles.throttled_followers(leader) if leader else [],
+        )
 
-def _status_fingerprint(replica: Replica) -> tuple[object, ...]:
-    """Return everything that `LocalReplicas.describe` depends on, in a form that is cheap to
+
+def _oldest_transaction(replica: Replica) -> monitoring.OldestTransaction | None:
+    producers = replica.log.producers
+    for producer_id, first_offset in producers.transactions.open.items():
+        timestamp = producers.last_timestamp(producer_id)
+        return monitoring.OldestTransaction(first_offset, producer_id, timestamp)
+    return None
+
+
+def _status_fingerprint(replica: Replica, throttles: Throttles) -> tuple[object, ...]:
+    """Return everything that `_describe_replica` depends on, in a form that is cheap to
     compare."""
     log = replica.log
     return (
@@ -234,4 +271,6 @@ def _status_fingerprint(replica: Replica) -> tuple[object, ...]:
         log.log_end_offset,
         log.high_watermark,
         log.size_bytes,
+        replica.leader and replica.leader.stalled_by(),
+        replica.leader and throttles.is_on and throttles.throttled_followers(replica.leader),
     )

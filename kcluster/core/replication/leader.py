@@ -35,6 +35,7 @@ from kcluster.core.purgatory import OffsetWaitQueue
 from kcluster.core.replication.follower_progress import NEVER, FollowerProgress
 from kcluster.core.turn import Buffer
 from kcluster.errors import ErrorCode
+from kcluster.wire.bus.monitoring import STALL_MS
 from kcluster.wire.bus.servers import IsrChange, IsrOutcome
 
 if TYPE_CHECKING:
@@ -125,6 +126,9 @@ class LeaderState:
         self.fetches: dict[FetchWaiter, None] = {}
         self.pause_until_ms = 0
         self.maximal_isr = frozenset(self.isr)
+        self._waiting_at: int | None = None
+        """The high watermark when `count_wait` last found it below the log end offset."""
+        self._waited_ms = 0
 
     # --- ISR and high watermark, for requests ---------------------------------------------
 
@@ -236,6 +240,25 @@ class LeaderState:
             if follower.log_end <= high_watermark and follower is not acked_by:
                 return True
         return False
+
+    def count_wait(self, interval_ms: int) -> None:
+        """Count how long the high watermark stands still below the log end offset. A timer calls
+        this at each interval, so the time in which the broker does not run is left out."""
+        if self.log.high_watermark == self._waiting_at:
+            self._waited_ms += interval_ms
+        elif self.log.high_watermark < self.log.log_end_offset:
+            self._waiting_at = self.log.high_watermark
+            self._waited_ms = 0
+
+    def stalled_by(self) -> list[int]:
+        """Return the brokers that a stalled high watermark waits for, or else an empty list. These
+        are members of the ISR, or else the followers that the ISR lacks, or else this leader."""
+        high_watermark = self.log.high_watermark
+        if high_watermark != self._waiting_at or self._waited_ms < STALL_MS:
+            return []
+        members = self.followers.keys() & self.maximal_isr
+        behind = [id for id in members if self.followers[id].log_end <= high_watermark]
+        return sorted(behind or self.followers.keys() - self.isr or [self.me])
 
     def low_watermark(self, log_start_offset: int, is_alive: Callable[[int], bool]) -> int:
         """The lowest log start offset of this leader and its unfenced followers (KIP-107). Deleted

@@ -92,6 +92,16 @@ class Throttles:
             buckets.append(bucket)
         return buckets
 
+    def throttled_followers(self, leader: LeaderState) -> list[int]:
+        """Return the followers that are copying from this leader under a limit."""
+        return [
+            id
+            for id, follower in leader.followers.items()
+            if self.buckets_for(leader, id)
+            and follower.stream is not None
+            and follower.log_end < leader.log.high_watermark
+        ]
+
 
 def _bucket_with_rate(bucket: TokenBucket | None, rate: int) -> TokenBucket | None:
     if rate >= LONG_MAX:

@@ -31,9 +31,10 @@ def find_effects(snapshot: ClusterSnapshot) -> dict[Effect, list[PartitionStatus
     down = _down_ids(snapshot)
     links = {fault.number for fault in snapshot.faults if fault.kind == "link"}
     cut_off = {b.id for b in snapshot.brokers if links.intersection(b.disabling_faults)} - down
+    dropping = {broker.id for broker in snapshot.brokers if broker.drops_clients}
     by_effect: dict[Effect, list[PartitionStatus]] = {}
     for partition in snapshot.partitions:
-        if effect := _find_effect(partition, down, cut_off):
+        if effect := _find_effect(partition, down, cut_off, dropping):
             by_effect.setdefault(effect, []).append(partition)
     return by_effect
 
@@ -69,9 +70,12 @@ def describe_availability(snapshot: ClusterSnapshot, most: int = NAMED_MAX) -> I
         yield "each partition has a leader and enough in-sync replicas for writes with acks=all"
 
 
-def _find_effect(partition: PartitionStatus, down: set[int], cut_off: set[int]) -> Effect | None:
+def _find_effect(
+    partition: PartitionStatus, down: set[int], cut_off: set[int], dropping: set[int]
+) -> Effect | None:
     """Return what happens to the requests for a partition and why, or None if they succeed. The
-    brokers in `cut_off` run, but do not reach the coordinator."""
+    brokers in `cut_off` run, but do not reach the coordinator. Those in `dropping` do not
+    reach clients."""
     failed = {replica.broker for replica in partition.replicas if replica.role == "offline"}
     if partition.is_offline and any(replica.broker in cut_off for replica in partition.replicas):
         why = "because there is no leader, but a broker that is cut off may still act as one"
@@ -80,6 +84,8 @@ def _find_effect(partition: PartitionStatus, down: set[int], cut_off: set[int]) 
         return Effect("writes and reads are refused", "because there is no leader")
     if partition.leader in down:
         return Effect("writes and reads get no response", "whose leader does not run")
+    if partition.leader in dropping:
+        return Effect("writes and reads get no response", "whose leader is cut off from clients")
     if partition.leader in failed:
         return Effect("writes and reads are refused", "because the log of the leader has failed")
     if partition.is_below_min_isr:
@@ -89,4 +95,6 @@ def _find_effect(partition: PartitionStatus, down: set[int], cut_off: set[int]) 
         return Effect("writes with acks=all wait", "whose ISR has a broker that is down")
     if failed.intersection(partition.isr):
         return Effect("writes with acks=all wait", "whose ISR has a log that has failed")
+    if partition.stalled_by:
+        return Effect("writes with acks=all wait", "whose high watermark stands still")
     return None

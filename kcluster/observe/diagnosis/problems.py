@@ -21,6 +21,7 @@ from kcluster.observe.snapshot import (
     PartitionStatus,
 )
 from kcluster.supervisor_client.process_commands import process_names
+from kcluster.wire.bus.monitoring import STALL_MS
 
 ENDED = ("stopped", "killed", "failed")
 """The states of processes that can be started."""
@@ -38,6 +39,12 @@ class Kind(enum.Enum):
     MISSING_PACKAGES = enum.auto()
     FAULT = enum.auto()
     """An active fault. It does not make a cluster unhealthy by itself."""
+    THROTTLE = enum.auto()
+    STALL = enum.auto()
+    """A high watermark stands still, and nothing explains that."""
+    EXPLAINED_STALL = enum.auto()
+    """A high watermark stands still because of a fault or another problem, which decides on the
+    health."""
 
 
 class Problem(msgspec.Struct, frozen=True):
@@ -60,7 +67,9 @@ class Problem(msgspec.Struct, frozen=True):
 def diagnose(snapshot: ClusterSnapshot) -> list[Problem]:
     """Return the problems of the cluster, the worst first. `snapshot.problems` and
     `snapshot.health` are not read, because `with_health` takes them from here."""
-    return list(_Diagnosis(snapshot).find_problems())
+    diagnosis = _Diagnosis(snapshot)
+    causes = list(diagnosis.find_problems())
+    return [*causes, *diagnosis.find_stalls(causes)]
 
 
 def way_back(problems: Iterable[Problem]) -> list[Step]:
@@ -75,7 +84,7 @@ def steps_for_processes(snapshot: ClusterSnapshot, ids: Iterable[int]) -> list[S
 
 def with_health(snapshot: ClusterSnapshot) -> ClusterSnapshot:
     """Return the snapshot with its `problems` and its `health`."""
-    problems = [problem for problem in diagnose(snapshot) if problem.kind is not Kind.FAULT]
+    problems = [p for p in diagnose(snapshot) if p.kind not in (Kind.FAULT, Kind.EXPLAINED_STALL)]
     silent = snapshot.external.silent if snapshot.external is not None else {}
     has_broker = any(
         broker.state == "running" and broker.id not in silent for broker in snapshot.brokers
@@ -126,6 +135,7 @@ class _Diagnosis:
             text = f"{logs}: {partition.tp} on broker {replica.broker}: {replica.problem}"
             yield Problem(Kind.FAILED_LOGS, text, steps=self.steps_for(self._with_failed_logs))
         yield from self._replication()
+        yield from self._throttles()
         if self._is_local:
             yield from self._surroundings()
 
@@ -320,6 +330,39 @@ class _Diagnosis:
         if count := sum(partition.may_lack_records for partition in under_replicated):
             text = f"{pluralize(count, 'partition')} in which records may be missing"
             yield Problem(Kind.MISSING_RECORDS, text)
+
+    def _throttles(self) -> Iterator[Problem]:
+        """Yield the throttle unless it only slows down a reassignment, which is its purpose."""
+        ids = {
+            id
+            for partition in self._snapshot.partitions
+            for id in partition.throttled
+            if id not in (*partition.adding, *partition.isr)
+        }
+        if ids:
+            text = f"a replication throttle holds back {_broker_names(ids)}"
+            steps = [*self.steps_for(ids), Step(Action.UNTHROTTLE)]
+            yield Problem(Kind.THROTTLE, text, steps=steps)
+
+    def find_stalls(self, causes: Sequence[Problem]) -> Iterator[Problem]:
+        """Yield the high watermarks that stand still. `causes` are all other problems."""
+        snapshot = self._snapshot
+        stalled = [partition for partition in snapshot.partitions if partition.stalled_by]
+        if not stalled:
+            return
+        changes_ms = [snapshot.fault_ended_ms, *(p.since_ms for p in self._processes.values())]
+        is_explained = (
+            any(problem.kind is not Kind.FAULT for problem in causes)
+            or any(fault.kind in ("link", "disk") for fault in snapshot.faults)
+            # Followers need a moment to continue after the cause has ended.
+            or snapshot.at_ms - max(changes_ms) < STALL_MS
+        )
+        yield Problem(
+            kind=Kind.EXPLAINED_STALL if is_explained else Kind.STALL,
+            text=f"the high watermark of {partition_names(stalled)} stands still",
+            waits_for=_broker_names({id for partition in stalled for id in partition.stalled_by}),
+            needs_user=not is_explained,
+        )
 
     # --- the rest -------------------------------------------------------------------------
 

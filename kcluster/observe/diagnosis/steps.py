@@ -22,6 +22,8 @@ class Action(enum.IntEnum):
     START = enum.auto()
     RESTART = enum.auto()
     """A broker that restarts has to register with a running coordinator."""
+    UNTHROTTLE = enum.auto()
+    """A change of settings needs a broker and the coordinator."""
     START_REGISTRY = enum.auto()
     """The schema registry needs the leader of its topic."""
 
@@ -48,6 +50,8 @@ class Step(msgspec.Struct, frozen=True):
                 return format_process_command(c.Restart(ids))
             case Action.START_REGISTRY:
                 return "repair"
+            case Action.UNTHROTTLE:
+                return "reassign --throttle none"
         assert_never(self.action)
 
 

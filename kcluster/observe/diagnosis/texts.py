@@ -64,6 +64,8 @@ def describe_step(step: Step) -> str:
             return f"end fault {join_with_and(step.ids)}{restart if step.restarted_ids else ''}"
         case Action.START_REGISTRY:
             return "start the schema registry"
+        case Action.UNTHROTTLE:
+            return "remove the throttle"
     assert_never(step.action)
 
 

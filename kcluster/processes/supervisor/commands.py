@@ -169,6 +169,7 @@ class CommandHandler:
                     disabling_faults=[
                         fault.number for fault in supervisor.faults.disabling_faults(id)
                     ],
+                    drops_clients=supervisor.faults.drops_clients(id),
                 )
             )
         return c.Description(
@@ -185,6 +186,7 @@ class CommandHandler:
             events=dict(supervisor.recorder.counts),
             first_id=cluster.first_id,
             faults=supervisor.faults.active_faults,
+            fault_ended_ms=supervisor.faults.ended_ms,
             security=cluster.security,
             registry=supervisor.registry.status() if supervisor.registry is not None else None,
             packages=self.installation.changes,

@@ -25,6 +25,7 @@ from kcluster.wire.bus.control import Done
 from kcluster.wire.bus.faults import (
     STRUCK_CLIENTS_MAX,
     ActiveFault,
+    ClientFault,
     DiskFault,
     Fault,
     FaultStruck,
@@ -63,6 +64,8 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
     """Called when the time of a fault is over, to heal it."""
     last_number: int = 0
     """The number of the newest fault; 0 before the first."""
+    ended_ms: int = 0
+    """Wall clock time at which a fault has last ended."""
     _active: dict[int, TrackedFault] = {}
     """The active faults, by their numbers."""
     _ended: dict[int, TrackedFault] = {}
@@ -87,6 +90,14 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
             for tracked in self._active.values()
             if isinstance(tracked.fault, LinkFault | DiskFault) and tracked.fault.disables(id)
         ]
+
+    def drops_clients(self, id: int) -> bool:
+        """Whether a fault keeps all responses of this broker from clients."""
+        return any(
+            fault.is_applied_by(id) and fault.drops_messages and fault.share == 1
+            for tracked in self._active.values()
+            if isinstance(fault := tracked.fault, ClientFault)
+        )
 
     def activate(self, fault: Fault, for_ms: int | None) -> ActiveFault:
         """Activate a fault and send it to the affected processes; `await_confirmation` waits until
@@ -131,6 +142,7 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
                 event, f"{reason}: {tracked.active_fault.text}", _event_fields(tracked.active_fault)
             )
         if ended:
+            self.ended_ms = wall_ms()
             self.send_changed_faults()
         return ended
 

@@ -331,6 +331,8 @@ class ProcessInfo(msgspec.Struct, frozen=True):
     disabling_faults: list[int] = []
     """The numbers of the faults that fail its writes to disk, or cut it off from the
     coordinator."""
+    drops_clients: bool = False
+    """Whether a fault keeps all its responses from clients."""
 
 
 class RegistryStatus(msgspec.Struct, frozen=True):
@@ -384,6 +386,7 @@ class Description(msgspec.Struct, frozen=True, tag=True):
     registry: RegistryStatus | None = None
     packages: PackageChanges = PackageChanges()
     broker_session_ms: int = 0
+    fault_ended_ms: int = 0
 
     @property
     def like_kafka(self) -> str:

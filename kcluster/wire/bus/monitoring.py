@@ -14,6 +14,9 @@ from typing import Final
 
 import msgspec
 
+STALL_MS: Final = 10_000
+"""A high watermark is stalled when it has stood still for so long below the log end offset."""
+
 
 class DescribeReplicas(msgspec.Struct, frozen=True, tag=True):
     """Client to broker: requests the state of its replicas, as `Replicas`."""
@@ -48,6 +51,10 @@ class ReplicaState(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     """Why the replica is offline or set aside."""
     transaction: OldestTransaction | None = None
     """The oldest open transaction in the log; None without one, and in the state of a follower."""
+    stalled_by: list[int] = []
+    """The brokers that the leader's high watermark waits for, if it is stalled."""
+    throttled: list[int] = []
+    """The followers that copy from this leader at a throttled rate (KIP-73)."""
 
 
 class CoordinatedTransaction(msgspec.Struct, frozen=True):

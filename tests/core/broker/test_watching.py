@@ -11,6 +11,7 @@ from kcluster.wire.bus import monitoring
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.api_versions import ApiVersionsRequest
+from tests.support.core.broker.replicating import replicated
 from tests.support.core.broker.stage import TOPIC_ID, TP, Member, Stage, batch, fetch, produce
 
 WATCHER = -3
@@ -136,3 +137,38 @@ def test_the_number_of_watchers_is_limited() -> None:
     assert len(replica_reports(broker)) == WATCHERS_MAX
     broker.hears(WATCHER - WATCHERS_MAX, monitoring.Watch(1))
     assert replica_reports(broker) == []
+
+
+def reported_stalls(stage: Stage, seconds: int, *, mute: int = 0) -> list[list[int]]:
+    """Return what the leader tells a watcher while the messages of broker `mute` are lost."""
+    for _ in range(seconds):
+        stage[1].hears(WATCHER, monitoring.Watch(7))
+        stage.deliver(drop=lambda source, target, message: source == mute)
+        stage.wait(1000, deliver=False)
+    return [state.stalled_by for report in replica_reports(stage[1]) for state in report.replicas]
+
+
+def test_a_high_watermark_that_stands_still_for_ten_seconds_names_its_follower() -> None:
+    stage = replicated([1, 2, 3])
+    assert not any(reported_stalls(stage, 12)), "an idle partition waits for nobody"
+    stage[1].asks(produce(b"a"), 9)
+    assert not any(reported_stalls(stage, 9, mute=3))
+    assert reported_stalls(stage, 2, mute=3) == [[3]]
+    assert stage[1].answers() == []
+    assert reported_stalls(stage, 3) == [[]]
+    assert len(stage[1].answers()) == 1
+
+
+def test_a_high_watermark_that_is_always_behind_but_rises_is_not_stalled() -> None:
+    stage = replicated([1, 2, 3])
+    for _ in range(4):
+        stage[1].asks(produce(b"a"), 9)
+        stage.wait(6000, deliver=False)
+        assert stage[1].replica.leader.stalled_by() == []
+        stage.deliver()
+
+
+def test_below_the_minimal_isr_the_high_watermark_waits_for_the_other_replicas() -> None:
+    stage = replicated([1, 2], isr=[1], **{"min.insync.replicas": "2"})
+    stage[1].asks(produce(b"a", acks=1), 9)
+    assert reported_stalls(stage, 11)[-1] == [2]
