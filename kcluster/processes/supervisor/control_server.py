@@ -150,15 +150,17 @@ class ControlServer:
         self._watchers[identity] = _Subscriber(number, until_s, interval_s)
         if watcher is None or watcher.number != number:
             self._send_response(identity, number, self._commands.describe())
-        if self._watch_handle is None:
-            self._watch_handle = self._loop.call_later(interval_s, self._on_status_timer)
+        self._schedule_status()
 
     def _on_status_timer(self) -> None:
         """Send the state of the processes to all watchers, and schedule the next update."""
         self._watch_handle = None
         self._commands.installation.start_check_if_due()
-        self._broadcast_status()
-        if self._watchers:
+        self._broadcast_status()  # It also reads requests, and a renewal schedules the update.
+        self._schedule_status()
+
+    def _schedule_status(self) -> None:
+        if self._watchers and self._watch_handle is None:
             interval_s = min(watcher.interval_s for watcher in self._watchers.values())
             self._watch_handle = self._loop.call_later(interval_s, self._on_status_timer)
 
