@@ -168,8 +168,8 @@ def run_with_pauses(work_s: float, rest_s: float, longest_s: float) -> Iterator[
     try:
         yield
     finally:
-        # Ignore the signal first, because `sleep_briefly` may be setting the timer again right now.
-        signal.signal(signal.SIGALRM, signal.SIG_IGN)
+        # `sleep_briefly` would restart the timer. With SIG_IGN, a pending signal logs a traceback.
+        signal.signal(signal.SIGALRM, lambda signum, frame: None)
         signal.setitimer(signal.ITIMER_REAL, 0)
 
 

@@ -175,9 +175,22 @@ def test_work_in_slices_pauses_in_between_but_not_after_its_end() -> None:
         "platform.time.sleep = rests.append\n"
         "with platform.run_with_pauses(0.001, 0.002, 0.003):\n"
         "    while len(rests) < 3: sum(range(100))\n"
-        "print(set(rests), signal.getitimer(signal.ITIMER_REAL), signal.getsignal(signal.SIGALRM))"
+        "signal.raise_signal(signal.SIGALRM)\n"  # A late signal must not set the timer again.
+        "print(set(rests), signal.getitimer(signal.ITIMER_REAL))"
     )
-    assert words_of(program) == ["{0.002}", "(0.0,", "0.0)", "1"]
+    assert words_of(program) == ["{0.002}", "(0.0,", "0.0)"]
+
+
+def test_a_signal_at_the_end_of_the_pauses_causes_no_traceback() -> None:
+    """The blocks are so short that some signals arrive while their handler is being replaced."""
+    program = (
+        "import sys; from kcluster.world import platform; errors = []\n"
+        "sys.unraisablehook = errors.append\n"
+        "for number in range(5000):\n"
+        "    with platform.run_with_pauses((1 + number % 30) / 1e6, 0.0001, 1): pass\n"
+        "print(len(errors))"
+    )
+    assert words_of(program) == ["0"]
 
 
 def test_a_slice_is_as_long_as_the_wait_before_it_up_to_a_bound() -> None:
