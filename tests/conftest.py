@@ -29,7 +29,7 @@ from kcluster.cli.framework import output
 from tests import run
 from tests.support import forked_python
 
-pytest_plugins = ["tests.suites"]
+pytest_plugins = ["tests.suites", "tests.server_logs"]
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)

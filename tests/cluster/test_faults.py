@@ -223,6 +223,7 @@ def test_the_active_faults_can_be_listed_and_healed(cluster: Cluster) -> None:
 
 @pytest.mark.extended
 @pytest.mark.parametrize("processes", [[1], [1, COORDINATOR]])
+@pytest.mark.expects_traceback("DiskError: .*metadata log")
 def test_a_repair_starts_the_coordinator_for_brokers_whose_logs_have_failed(
     processes: list[int],
 ) -> None:

@@ -52,7 +52,16 @@ def open_process_log(path: Path) -> int:
     with contextlib.suppress(FileNotFoundError):
         if path.stat().st_size > LOG_BYTES_MAX:
             path.replace(path.with_suffix(".log.1"))
-    return os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o644)
+    return open_log(path)
+
+
+def open_log(path: Path) -> int:
+    """Open a log for appending. Our own tests get a hard link to it; see tests/server_logs.py."""
+    log = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o644)
+    for directory in filter(None, os.environ.get("KCLUSTER_TEST_LOGS", "").split(os.pathsep)):
+        with contextlib.suppress(OSError):  # The link exists, or would leave the file system.
+            os.link(path, f"{directory}/{os.fstat(log).st_ino}-{path.name}")
+    return log
 
 
 def make_private(directory: Path) -> None:

@@ -41,6 +41,7 @@ from typing import Any, NoReturn
 import msgspec
 
 from kcluster.basics import interpreter
+from kcluster.processes.datadir.small_files import open_log
 from kcluster.processes.inherited_state import detach_stdin_and_stdout
 from kcluster.processes.servers.server import ServerArguments, run_server
 from kcluster.world import platform
@@ -271,7 +272,7 @@ def start_interpreter(entry: str, arguments: ServerArguments) -> int:
 
     The caller has to collect its exit status."""
     command = interpreter.python_command(entry, msgspec.json.encode(arguments).decode())
-    with Path(arguments.log_path).open("ab") as log:
+    with os.fdopen(open_log(Path(arguments.log_path)), "ab") as log:
         return _start_process(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
 
@@ -295,7 +296,7 @@ def _start_process(command: Sequence[str], *descriptors: int, **options: Any) ->
 
 
 def _redirect_to_log(log_path: str, *descriptors: int) -> None:
-    log = os.open(log_path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
+    log = open_log(Path(log_path))
     for descriptor in descriptors:
         os.dup2(log, descriptor)
     os.close(log)

@@ -55,6 +55,7 @@ def test_commands_that_delete_need_the_name_of_another_projects_cluster(tmp_path
 @pytest.mark.long
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("setting", SETTINGS)
+@pytest.mark.expects_traceback("DiskError: .*metadata log")  # `fault disk coordinator`
 def test_nothing_is_deleted_that_was_not_named(setting: str, tmp_path: Path) -> None:
     lines = [*cases.cases_of_tests(), *cases.cases_of_commands(only_deleting=False)]
     assert set(lines) >= cases.TOLD_TO_DELETE.keys() | cases.TOLD_TO_DELETE_IN_OWN_PROJECT.keys()

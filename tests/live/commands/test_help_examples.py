@@ -362,6 +362,7 @@ def test_brokers_and_replicas(shell: Shell) -> None:
 
 
 @pytest.mark.extended
+@pytest.mark.expects_traceback("DiskError: .*metadata log")
 def test_faults(shell: Shell) -> None:
     start_with_orders(shell)
     shell.example(

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.server_logs import LOG_LINKS_VARIABLE
 from tests.support.pages import DOCS, README, ROOT, blocks
 
 pytestmark = [pytest.mark.live, pytest.mark.long, pytest.mark.timeout(900)]
@@ -19,7 +20,11 @@ OWN = ("KCLUSTER_", "PYTHON", "XDG_")
 
 
 def run(*command: str | Path, **variables: str) -> None:
-    inherited = {name: value for name, value in os.environ.items() if not name.startswith(OWN)}
+    inherited = {
+        name: value
+        for name, value in os.environ.items()
+        if name == LOG_LINKS_VARIABLE or not name.startswith(OWN)
+    }
     result = subprocess.run(
         command, env=inherited | variables, cwd="/", capture_output=True, text=True, check=False
     )

@@ -161,6 +161,7 @@ def test_a_kill_at_a_point_between_two_operations_loses_nothing(
     ],
     ids=lambda f: f"{f.point}-{f.action}",
 )
+@pytest.mark.expects_traceback("DiskError: .*metadata log")
 def test_a_coordinator_whose_disk_fails_ends_and_comes_back_with_all_it_promised(
     patient: Patient, failpoint: Failpoint
 ) -> None:

@@ -21,7 +21,12 @@ from tests.support.file_sweep.filling import fill
 from tests.support.file_sweep.judging import Verdict, assert_all_passed, sweep
 from tests.support.file_sweep.real import PATIENCE_S, RealCluster
 
-pytestmark = [pytest.mark.live, pytest.mark.long, pytest.mark.timeout(3600)]
+pytestmark = [
+    pytest.mark.live,
+    pytest.mark.long,
+    pytest.mark.timeout(3600),
+    pytest.mark.expects_traceback("CorruptLogError: .*metadata"),
+]
 
 
 @pytest.fixture(scope="module")

@@ -176,6 +176,7 @@ def test_a_missing_transaction_index_is_named_before_and_after_its_repair(direct
     assert ".txnindex was rebuilt: it was missing" in ok("status", "-o", "json", *CLUSTER)
 
 
+@pytest.mark.expects_traceback("CorruptLogError: .*committed")
 def test_a_coordinator_does_not_restart_with_older_metadata(
     directory: Path, tmp_path: Path
 ) -> None:

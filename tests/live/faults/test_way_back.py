@@ -13,5 +13,6 @@ pytestmark = [pytest.mark.live, pytest.mark.advice, pytest.mark.usefixtures("liv
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("case", all_cases(), ids=str)
+@pytest.mark.expects_traceback("DiskError: .*metadata log")
 def test_status_leads_back(case: Case) -> None:
     run_case(case)

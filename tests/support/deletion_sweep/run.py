@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kcluster.basics import clock
+from tests.server_logs import LOG_LINKS_VARIABLE
 from tests.support import commands, forked_python
 from tests.support.deletion_sweep import cases
 from tests.support.deletion_sweep.lasting_cluster import LastingCluster
@@ -83,7 +84,7 @@ def sweep(setting: str, lines: list[str], home: Path) -> dict[str, Outcome]:
 def _enter_home(home: Path) -> None:
     # The fork servers of the test process would run the commands outside the namespaces.
     inherited = ("KCLUSTER_", "XDG_", "PYTEST_", "TESTS_SUPPORT_")
-    for name in [name for name in os.environ if name.startswith(inherited)]:
+    for name in {name for name in os.environ if name.startswith(inherited)} - {LOG_LINKS_VARIABLE}:
         del os.environ[name]
     os.environ.update(SHORT_RUNS, HOME=str(home), KCLUSTER_HOME=str(home / "data"))
     os.environ["PATH"] = f"{home / 'bin'}{os.pathsep}{os.environ['PATH']}"

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from tests.server_logs import LOG_LINKS_VARIABLE
 from tests.support.live.pseudo_terminal import SEEN_S, Pty
 from tests.support.pages import README, ROOT, blocks
 
@@ -49,7 +50,7 @@ class Reader:
         inherited = {
             name: value
             for name, value in os.environ.items()
-            if not name.startswith(HIDDEN_VARIABLES)
+            if name == LOG_LINKS_VARIABLE or not name.startswith(HIDDEN_VARIABLES)
         }
         own = {"HOME": str(self.home), "PATH": self.path, "KCLUSTER_UP_ANY_PORT": "1"}
         return inherited | own | self.variables
