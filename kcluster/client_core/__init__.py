@@ -49,6 +49,7 @@ Admin
                         operations on the subjects that they name
     totals              operations that sum the records and sizes of topics, and the lag of groups
     batch_reader        operations that read record batches
+    group_lag           adds up the lag of a group, and decides whether the total is complete
     marker_lag          finds out whether a lag consists only of transaction markers
     retry_policy        decides whether an operation retries a request
     concurrent          runs several operations at once

@@ -2,7 +2,7 @@
 
 A list has to appear while brokers are down, and for a user with few permissions. So these
 operations do not wait for a partition to get a leader, and after an error only the totals that
-depend on the failed request are unknown. A total is never the sum of only some of its partitions.
+depend on the failed request are unknown. No total leaves out a partition without saying so.
 """
 
 from __future__ import annotations
@@ -10,11 +10,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from kcluster.basics.partitions import NO_LEADER, TopicPartition
+from kcluster.basics.partitions import NO_LEADER, TopicPartition, partitions_by_topic
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import Operation, Pause, SendRequest
 from kcluster.client_core.coordinator_operations import if_supported
 from kcluster.client_core.exchange import ASK_AGAIN
+from kcluster.client_core.group_lag import UNREADABLE, GroupLag, group_lag
 from kcluster.client_core.group_operations import (
     committed_offsets_by_group,
     group_offset_rows,
@@ -71,35 +72,37 @@ def topic_totals(topics: Sequence[r.Topic]) -> Operation[dict[str, TopicTotals]]
     return totals
 
 
-def group_lags(groups: Sequence[r.Group]) -> Operation[dict[str, int | None]]:
-    """Return the lag of these groups by name, summed over the partitions in which each has an
-    offset. It is None if the offsets of the group, or of one of these partitions, cannot be read.
-    A group without any offset is left out."""
+def group_lags(groups: Sequence[r.Group]) -> Operation[dict[str, GroupLag]]:
+    """Return the lag of these groups by name. A group that was described with its offsets keeps
+    them, so that its total agrees with its rows."""
     listings = [
         r.GroupListing(group.group, group.state, group.protocol_type, group.type, group.coordinator)
         for group in groups
     ]
-    positions = yield from committed_offsets_by_group(listings)
+    positions: dict[str, Mapping[TopicPartition, int | None]] = {}
+    positions |= yield from committed_offsets_by_group(listings)
     shared = yield from share_start_offsets(listings)
     for name, by_partition in shared.items():
-        positions[name] = {
-            tp: start.offset for tp, start in by_partition.items() if start.offset is not None
-        }
-    committed_partitions = {tp for committed in positions.values() for tp in committed}
+        positions[name] = {tp: start.offset for tp, start in by_partition.items()}
+    readable = [group for group in groups if group.group in positions]
+    topics = {name: {tp.topic for tp in offsets} for name, offsets in positions.items()}
+    for group in readable:
+        topics[group.group].update(tp.topic for member in group.members for tp in member.partitions)
     leaders = leaders_in_metadata(
-        (yield from fetch_metadata(sorted({tp.topic for tp in committed_partitions})))
+        (yield from fetch_metadata(sorted(set().union(*topics.values()))))
     )
-    starts, ends = yield from _log_ranges(
-        {tp: leaders.get(tp, NO_LEADER) for tp in committed_partitions}
-    )
-    lags: dict[str, int | None] = {}
-    for group in groups:
+    starts, ends = yield from _log_ranges(leaders)
+    indexes = partitions_by_topic(leaders)
+    lags = {group.group: UNREADABLE for group in groups}
+    for group in readable:
         name = group.group
-        if name not in positions:
-            lags[name] = None
-        elif positions[name]:
-            rows = group_offset_rows(group, positions[name], starts, ends, shared.get(name, {}))
-            lags[name] = _complete_sum(row.lag for row in rows if row.committed is not None)
+        partitions = (
+            TopicPartition(t, index) for t in topics[name] for index in indexes.get(t, ())
+        )
+        committed = {**dict.fromkeys(partitions), **positions[name]}
+        rows = group_offset_rows(group, committed, starts, ends, shared.get(name, {}))
+        by_key = {(row.topic, row.partition): row for row in rows + group.partitions}
+        lags[name] = group_lag(by_key.values())
     return lags
 
 

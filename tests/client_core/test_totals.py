@@ -70,7 +70,8 @@ class KafkaWithSizes(FakeKafkaRelease):
 
     def lags(self) -> dict[str, int | None]:
         with self.admin() as admin:
-            return admin.do(group_lags(admin.describe_groups(with_offsets=False)))
+            lags = admin.do(group_lags(admin.describe_groups(with_offsets=False)))
+        return {name: lag.total for name, lag in lags.items()}
 
 
 def test_records_begin_at_the_log_start_and_the_size_counts_each_log_once() -> None:
@@ -110,7 +111,16 @@ def test_one_partition_makes_only_its_totals_unknown(fault: str) -> None:
             cluster.offset_errors = [ErrorCode.OFFSET_NOT_AVAILABLE] * 100
     limit_ms = RESPONSE_MS + 1_000
     assert run(cluster, topic_totals(topics), limit_ms) == {"orders": (3, 100), "wide": UNKNOWN}
-    assert run(cluster, group_lags(groups), limit_ms) == {"classic": 2, "modern": None}
+    lags = run(cluster, group_lags(groups), limit_ms)
+    assert (lags["classic"].total, lags["classic"].is_complete) == (2, True)
+    assert (lags["modern"].total, lags["modern"].is_complete) == (1, False)
+
+
+def test_the_total_of_a_described_group_agrees_with_its_rows() -> None:
+    cluster = KafkaWithSizes()
+    groups = run(cluster, group_operations.describe_groups(["classic"]))
+    cluster.logs[ORDERS_0].add(Record(b"later"))
+    assert run(cluster, group_lags(groups))["classic"].total == 2
 
 
 def test_a_new_leader_is_asked_again() -> None:
@@ -141,4 +151,6 @@ def test_a_group_without_readable_offsets_has_no_lag_of_zero() -> None:
     cluster = KafkaWithSizes()
     cluster.errors["classic"] = ErrorCode.GROUP_AUTHORIZATION_FAILED
     del cluster.offsets["modern"]
-    assert cluster.lags() == {"classic": None}
+    assert cluster.lags() == {"classic": None, "modern": None}
+    groups = run(cluster, group_operations.describe_groups(with_offsets=False))
+    assert not run(cluster, group_lags(groups))["classic"].is_complete

@@ -42,6 +42,7 @@ from kcluster.cli.reports.settings import alter_configs, corrected_options, prin
 from kcluster.client.admin import Admin
 from kcluster.client.offset_reset import compute_reset_offsets, require_inactive_group
 from kcluster.client.position_parser import parse_position
+from kcluster.client_core.group_lag import GroupLag
 from kcluster.client_core.group_operations import try_delete_groups
 from kcluster.client_core.marker_lag import partitions_with_only_markers
 from kcluster.client_core.results import SHARE, STREAMS, Group
@@ -88,9 +89,9 @@ def ls(
     """List consumer, share and streams groups, with their lag.
 
     LAG is the sum over the partitions in which a group has committed an offset, among the topics
-    that the user may describe. It is shown as -, and in JSON as null, if the group has no offset,
-    or if the lag in one of these partitions is not known. The group of Kafka Connect's workers has
-    the TYPE connect. In JSON, that is its `protocol_type`.
+    that the user may describe. If a lag is not known, or a partition without a commit has records,
+    LAG says "at least" or -, and `is_lag_complete` in JSON is false. The group of Kafka Connect's
+    workers has the TYPE connect. In JSON, that is its `protocol_type`.
 
     \b
     kcluster group ls
@@ -109,13 +110,13 @@ def ls(
             "type": group.type,
             "epoch": group.epoch,
             "assignment_epoch": group.assignment_epoch,
-            "lag": lags.get(group.group),
+            **_lag_json(lags[group.group]),
         }
         for group in groups
     ]
     texts = ["GROUP", "TYPE", "STATE", "PROTOCOL"]
     numbers = ["EPOCH", "MEMBERS", "GROUP COORDINATOR", "LAG"]
-    number_keys = ["epoch", "members", "coordinator", "lag"]
+    number_keys = ["epoch", "members", "coordinator"]
     cells = [
         [
             group.group,
@@ -123,17 +124,35 @@ def ls(
             group.state or None,
             group.protocol or None,
             *(row[key] for key in number_keys),
+            _lag_text(lags[group.group]),
         ]
         for group, row in zip(groups, rows, strict=True)
     ]
+    if any(lag.without_commit for lag in lags.values()):
+        numbers.append("WITHOUT COMMIT")
+        for line, row in zip(cells, rows, strict=True):
+            line.append(row["records_without_commit"])
     no_groups = "no groups; start one with kcluster consume TOPIC -g GROUP"
     table = Table(texts + numbers, cells, numbers, is_whole=True, if_empty=no_groups)
     display(output_format, table, groups=rows)
-    unknown = [name for name, lag in lags.items() if lag is None]
-    if unknown and output_format is not Format.JSON:
-        what = f"the lag of {pluralize(len(unknown), 'group')} is not known"
-        hint = command_with_name("group describe", unknown[0])
-        output.note(f"{what}, because some offsets cannot be read; see {hint}")
+    incomplete = [name for name, lag in lags.items() if not lag.is_complete]
+    if incomplete and output_format is not Format.JSON:
+        what = f"the lag of {pluralize(len(incomplete), 'group')} is incomplete"
+        output.note(f"{what}; see {command_with_name('group describe', incomplete[0])}")
+
+
+def _lag_json(lag: GroupLag) -> dict[str, int | None]:
+    return {
+        "lag": (lag.total or 0) if lag.lags and None not in lag.lags else None,
+        "is_lag_complete": lag.is_complete,
+        "records_without_commit": None if lag.problem else sum(lag.without_commit),
+    }
+
+
+def _lag_text(lag: GroupLag, number_format: str = "") -> str | None:
+    if lag.total is None:
+        return None
+    return ("" if lag.is_complete else "at least ") + format(lag.total, number_format)
 
 
 @app.command()
@@ -164,6 +183,7 @@ def describe(
     """
     with open_group_or_txn_admin(cluster, bootstrap) as admin:
         descriptions = _describe_groups(admin, names, cluster_hint_options(cluster, bootstrap))
+        lags = admin.do(group_lags(descriptions))
         only_markers = {group.group: _find_marker_lag(admin, group) for group in descriptions}
     fields = [
         asdict(group) | {"only_markers": partitions_json(only_markers[group.group])}
@@ -171,6 +191,7 @@ def describe(
     ]
     details = {}
     for group, group_fields in zip(descriptions, fields, strict=True):
+        group_fields.update(_lag_json(lags[group.group]))
         if group.type == SHARE and connection_options.is_local_target(bootstrap):
             from kcluster.cli.reports import share_group
 
@@ -182,7 +203,7 @@ def describe(
         elif group.type == SHARE:
             group_fields["in_flight"] = None
     is_wide = output_format is Format.WIDE
-    view = partial(_print_groups, descriptions, details, only_markers, is_wide=is_wide)
+    view = partial(_print_groups, descriptions, lags, details, only_markers, is_wide=is_wide)
     display(output_format, view, groups=fields)
 
 
@@ -202,6 +223,7 @@ def _type_name(group: Group) -> str:
 
 def _print_groups(
     groups: list[Group],
+    lags: dict[str, GroupLag],
     details: dict[str, ShareDetails],
     only_markers: dict[str, list[TopicPartition]],
     *,
@@ -212,7 +234,8 @@ def _print_groups(
     for place, group in enumerate(groups):
         if place:
             output.print_line("")
-        output.print_line(_group_headline(group))
+        lag = lags[group.group]
+        output.print_line(_group_headline(group, lag))
         if group.partitions and group.type == SHARE:
             from kcluster.cli.reports import share_group
 
@@ -238,6 +261,8 @@ def _print_groups(
             output.table(columns[:count], [row[:count] for row in rows], numbers=columns[1:5])
         if group.type == STREAMS:
             streams_group.print_details(group)
+        if lag.problem:
+            output.note(f"the lag of group {group.group} is incomplete: {lag.problem}")
         note_deleted_unread(
             {TopicPartition(p.topic, p.partition): p.deleted for p in group.partitions if p.deleted}
         )
@@ -261,23 +286,22 @@ def _unreadable_members_text(group: Group) -> str:
     return f"kcluster cannot read the members of group {group.group}, whose type is {group.type}"
 
 
-def _group_headline(group: Group) -> str:
-    lags = [p.lag for p in group.partitions if p.lag is not None]
+def _group_headline(group: Group, lag: GroupLag) -> str:
     protocol = f"  {group.protocol}" if group.protocol else ""
     if group.epoch is not None:
         protocol += f"  epoch {group.epoch}"
         if group.assignment_epoch != group.epoch:
             protocol += f", assigned {group.assignment_epoch}"
-    lag = f"  lag {sum(lags):,}" if lags else ""
-    if any(p.committed is not None and p.lag is None for p in group.partitions):
-        lag = f"  lag at least {sum(lags):,}" if any(lags) else "  lag not known"
+    total = f"  lag {_lag_text(lag, ',') or 'not known'}" if lag.lags or not lag.is_complete else ""
+    if lag.without_commit:
+        total += f"  ({lag.without_commit_text})"
     type_name = _type_name(group)
     kind = "" if type_name in ("classic", "consumer") else f"  {type_name} group"
     members = len(group.members) if group.are_members_known else "not known"
     processes = f"  processes {group.processes}" if group.processes else ""
     return (
         f"{group.group}{kind}  {group.state}{protocol}  members {members}{processes}"
-        f"  group coordinator {group.coordinator}{lag}"
+        f"  group coordinator {group.coordinator}{total}"
     )
 
 

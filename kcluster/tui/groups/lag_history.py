@@ -12,11 +12,13 @@ from __future__ import annotations
 
 import itertools
 from collections import deque
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import duration_text
+from kcluster.client_core.group_lag import UNREADABLE, GroupLag, group_lag
+from kcluster.client_core.results import GroupOffset
 from kcluster.tui.widgets.trends import Trend, trend_between
 
 CELL_MS: Final = 5_000
@@ -75,6 +77,19 @@ class OffsetSample(NamedTuple):
             return None
         return max(0, self.ends[tp] - self.next_readable_offset(tp))
 
+    def row_of(self, tp: TopicPartition) -> GroupOffset:
+        return GroupOffset(
+            topic=tp.topic,
+            partition=tp.partition,
+            committed=self.committed.get(tp),
+            log_start=self.starts.get(tp),
+            log_end=self.ends.get(tp),
+            lag=self.lag_of(tp),
+            member=None,
+            host=None,
+            client_id=None,
+        )
+
     def read_since(self, before: OffsetSample, partitions: Iterable[TopicPartition]) -> int:
         """Return how many records of these partitions the group has read since the sample `before`.
 
@@ -111,6 +126,9 @@ class LagHistory:
         self._newest_cell = 0
         self.is_current = True
         """False while the group coordinator does not respond. No lag or rate is known then."""
+        self.partitions: Collection[TopicPartition] = ()
+        """All partitions of the group's topics."""
+        self._group_lag = GroupLag()
 
     # --- data -----------------------------------------------------------------------------
 
@@ -121,19 +139,31 @@ class LagHistory:
         ends: Mapping[TopicPartition, int],
         starts: Mapping[TopicPartition, int],
         unfinished: Mapping[TopicPartition, int] | None = None,
+        partitions: Collection[TopicPartition] = (),
     ) -> None:
-        """Add a sample of the group's offsets. The arguments are the fields of `OffsetSample`."""
+        """Add a sample of the group's offsets. `partitions` has all partitions of its topics, and
+        the other arguments are the fields of `OffsetSample`."""
         unfinished = unfinished or {}
         self.is_current = True
         if not self.committed:
             self.samples.clear()  # What a group reads before its first commit is not known.
         last = self.samples[-1] if self.samples else None
-        offsets = committed, ends, starts, unfinished
-        if last and offsets == (last.committed, last.ends, last.starts, last.unfinished):
+        offsets = committed, ends, starts, unfinished, partitions
+        if last and offsets == (
+            last.committed,
+            last.ends,
+            last.starts,
+            last.unfinished,
+            self.partitions,
+        ):
             self._append(last._replace(at_ms=at_ms))  # The samples share their offsets.
             return
         now = OffsetSample(at_ms, committed, ends, starts, unfinished=unfinished)
-        lag = sum(now.lag_of(tp) or 0 for tp in committed)
+        lag = group_lag(map(now.row_of, {*partitions, *committed}))
+        if lag.is_complete and not self._group_lag.is_complete:
+            self.samples.clear()  # A trend compares only complete totals.
+        self.partitions = partitions
+        self._group_lag = lag
         read = written_records = 0
         if last and any(at < last.committed.get(tp, 0) for tp, at in committed.items()):
             self.samples.clear()  # The offsets were reset, which is not reading.
@@ -141,7 +171,7 @@ class LagHistory:
             read = last.read + now.read_since(last, committed)
             appended = sum(max(0, at - last.ends.get(tp, at)) for tp, at in ends.items())
             written_records = last.written + appended
-        self._append(now._replace(lag=lag, read=read, written=written_records))
+        self._append(now._replace(lag=lag.total or 0, read=read, written=written_records))
 
     def _append(self, sample: OffsetSample) -> None:
         at_ms = sample.at_ms
@@ -150,7 +180,7 @@ class LagHistory:
         while len(self.samples) > SAMPLES_MIN and self.sampled_ms > WINDOW_MS:
             self.samples.popleft()
         cell = self._newest_cell = at_ms // CELL_MS
-        if not self.are_all_ends_known:
+        if not self.group_lag.is_complete:
             return
         if self._cells and self._cells[-1][0] == cell:
             lag = min(lag, self._cells.pop()[1])
@@ -175,24 +205,23 @@ class LagHistory:
         return self.samples[-1].committed if self.samples else {}
 
     @property
-    def lag(self) -> int | None:
-        """The total lag of the partitions whose high watermark is known. It is None while the
-        group has not committed an offset, or its offsets are not current. It is also None if the
-        total is 0 but a high watermark is unknown, because that partition may have unread
-        records."""
-        if not self.committed or not self.is_current:
-            return None
-        return self.samples[-1].lag or (0 if self.are_all_ends_known else None)
+    def group_lag(self) -> GroupLag:
+        return self._group_lag if self.is_current else UNREADABLE
 
     @property
-    def are_all_ends_known(self) -> bool:
-        return self.committed.keys() <= self.samples[-1].ends.keys()
+    def lag(self) -> int | None:
+        return self.group_lag.total
+
+    def lag_in(self, partitions: Iterable[TopicPartition]) -> GroupLag:
+        if not self.samples or not self.is_current:
+            return UNREADABLE
+        return group_lag(map(self.samples[-1].row_of, partitions))
 
     @property
     def trend(self) -> Trend | None:
-        """The direction in which the lag moves, or None while it is being measured. Unlike
+        """The direction in which the lag moves, or None while that is not known. Unlike
         `growth_per_s`, it follows the lag itself, which retention can hold steady."""
-        if not self.has_enough_samples:
+        if not self.has_enough_samples or not self.group_lag.is_complete:
             return None
         last = self.samples[-1]
         recent = [sample for sample in self.samples if last.at_ms - sample.at_ms <= STILL_MS]
@@ -299,7 +328,7 @@ class LagHistory:
 
     @property
     def is_growing(self) -> bool:
-        if not self.has_enough_samples:
+        if not self.has_enough_samples or not self.group_lag.is_complete:
             return False
         return self.growth_per_s > self._growth_tolerance_per_s and not self.keeps_up
 
@@ -310,6 +339,8 @@ class LagHistory:
     @property
     def keeps_up(self) -> bool:
         """Whether the lag is only what was written since the last commit."""
+        if not self.group_lag.is_complete:
+            return False
         if self.lag == 0:
             return True
         half = list(self.samples)[len(self.samples) // 2 :]
@@ -318,12 +349,11 @@ class LagHistory:
 
     def catch_up_estimate(self) -> CatchUpEstimate:
         lag = self.lag
-        if not self.is_current:
-            return CatchUpEstimate("not known", "not known without its committed offsets", "warn")
-        if not self.committed:
+        if not self.group_lag.is_complete:
+            why = self.group_lag.problem or "its lag leaves out the partitions without a commit"
+            return CatchUpEstimate("not known", f"not known: {why}", "warn")
+        if lag is None:
             return CatchUpEstimate("", "it has not committed an offset yet", "dim")
-        if lag is None or not self.are_all_ends_known:
-            return CatchUpEstimate("not known", "not known: a leader has not responded", "warn")
         if lag == 0 and self.deleted_unread_counts:
             return CatchUpEstimate("none left", "no records are left for it to read", "warn")
         if self.keeps_up and self.read_per_s:

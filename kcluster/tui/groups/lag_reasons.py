@@ -21,14 +21,17 @@ further members when a group is new (`group.initial.rebalance.delay.ms`)."""
 
 def explain_lag(group: WatchedGroup, watch: GroupWatch) -> str:
     """Return why the group is behind: the first known cause that applies, with the most certain
-    causes checked first. Return "" while the rates are being measured."""
+    causes checked first. The records that its lag leaves out come before the cause. There is no
+    cause while the rates are being measured."""
     if not group.history.is_current:
         return clean(watch.problem) or "its group coordinator does not respond"
     if group.is_connect_group and group.members:
         return CONNECT_GROUP_TEXT
     explain_stuck = _explain_stuck_records if group.is_share_group else _explain_stuck_members
-    return clean(
+    lag = group.history.group_lag
+    cause = clean(
         _explain_no_leader(group, watch)
+        or lag.problem
         or _explain_streams_not_ready(group)
         or _explain_rebalance(group, watch)
         or _explain_no_members(group)
@@ -37,11 +40,12 @@ def explain_lag(group: WatchedGroup, watch: GroupWatch) -> str:
         or _explain_unassigned(group)
         or _explain_rates(group)
     )
+    return "; ".join(filter(None, [lag.without_commit_text, cause]))
 
 
 def _explain_no_leader(group: WatchedGroup, watch: GroupWatch) -> str | None:
     statuses = watch.partitions
-    offline = [tp for tp in group.partitions if tp in statuses and statuses[tp].is_offline]
+    offline = [tp for tp in group.history.partitions if tp in statuses and statuses[tp].is_offline]
     if not offline:
         return None
     verb = "has" if len(offline) == 1 else "have"

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from kcluster.basics.group_members import streams_instance_name
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import duration_text, pluralize
+from kcluster.client_core.group_lag import GroupLag
 from kcluster.client_core.results import NOT_READY, GroupMember, Tasks
 from kcluster.core.group_event_texts import format_range
 from kcluster.tui.groups.lag_history import CELL_MS, CELLS_MAX, LagHistory
@@ -95,6 +96,10 @@ def graph_width(width: int) -> int:
     return max(0, min(CELLS_MAX, width) // minute * minute)
 
 
+def format_lag(lag: GroupLag) -> str:
+    return (">=" if lag.total and not lag.is_complete else "") + figures.short_count(lag.total)
+
+
 def format_rate(per_s: float | None) -> str:
     if per_s is None:
         return figures.NONE
@@ -127,7 +132,7 @@ def summary_lines(
     minutes = graph_width(width - LABEL - 7 - len("  0 to 999k, last 5 min"))
     for place, bars in enumerate(lag_graph(history, minutes, symbols, graph_height)):
         row = Row().add(left("" if place else " lag", LABEL), "label")
-        count = "" if place else figures.short_count(history.lag)
+        count = "" if place else format_lag(history.group_lag)
         row.add(left(count, 7), history.lag_style).extend(bars)
         if place == graph_height - 1:
             scale = figures.short_count(graph_scale(history, minutes))
@@ -301,9 +306,8 @@ def _member_line(row: GroupRow, group: WatchedGroup, name_width: int) -> Line:
     room = name_width + 2 * OFFSET
     text = Row().add(shorten(who, max(name_width // 2, room - len(host) - len(facts))), style)
     text.add(host, "dim").add(facts, "" if works else "warn").pad_to(room)
-    lags = [lag for tp in partitions if (lag := history.lag_of(tp)) is not None]
-    lag = sum(lags) if lags else None
-    text.add(right(figures.short_count(lag), LAG), "warn" if lag else "")
+    lag = history.lag_in(partitions)
+    text.add(right(format_lag(lag), LAG), "warn" if lag.total else "")
     text.add(right(format_rate(history.read_rate(*partitions) if partitions else 0), RATE))
     return text.line()
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -85,10 +84,10 @@ class WatchedGroup:
 
     @property
     def may_lag(self) -> bool:
-        """Whether the group has committed offsets, or that is not known."""
+        """Whether the group has committed offsets, or its lag is incomplete."""
         if self.is_connect_group:
             return False
-        return bool(self.history.committed) or not self.history.is_current
+        return bool(self.history.committed) or not self.history.group_lag.is_complete
 
     @property
     def members(self) -> list[GroupMember]:
@@ -98,7 +97,8 @@ class WatchedGroup:
         """When the group will have caught up."""
         if self.is_connect_group:
             return CatchUpEstimate("", "it has no lag", "dim")
-        if self.described is not None and not self.members and self.history.lag:
+        lag = self.history.group_lag
+        if self.described is not None and not self.members and lag.total and lag.is_complete:
             return NOBODY_READS
         return self.history.catch_up_estimate()
 
@@ -135,6 +135,7 @@ class GroupWatch:
         self.topic_names = Names()
         self.shown_names: Collection[str] = ()
         """The groups that a page has drawn last. They are fetched more often than the others."""
+        self._silent_brokers: Collection[int] = ()
         self._worst_first: list[WatchedGroup] | None = None
         self._largest_lag_first: list[WatchedGroup] | None = None
 
@@ -154,6 +155,7 @@ class GroupWatch:
     def apply_fetched(self, fetched: FetchedGroups, snapshot: ClusterSnapshot | None) -> None:
         self._begin_update(fetched.at_ms, fetched.problem)
         self.partitions = {status.tp: status for status in snapshot.partitions} if snapshot else {}
+        self._silent_brokers = snapshot.external.silent if snapshot and snapshot.external else ()
         self.topic_names.update(tp.topic for tp in self.partitions)
         if fetched.listed is not None:
             self.is_known = True
@@ -171,20 +173,31 @@ class GroupWatch:
             if (watched := self.groups.get(group.group)) is not None:
                 watched.set_description(group)
                 watched.in_flight = fetched.in_flight.get(group.group, {})
-        read = {tp for offsets in fetched.committed.values() for tp in offsets}
+        answered = [self.groups[name] for name in self.groups.keys() & fetched.committed]
+        for watched in answered:
+            watched.topics = {
+                tp.topic for tp in (*fetched.committed[watched.name], *watched.owners())
+            }
+        by_topic: dict[str, list[TopicPartition]] = {
+            t: [] for group in answered for t in group.topics
+        }
+        read = [tp for tp in self.partitions if tp.topic in by_topic]
+        for tp in read:
+            by_topic[tp.topic].append(tp)
         logs = {tp: log for tp in read if (log := self._leader_replica(tp)) is not None}
         ends = {tp: at for tp, log in logs.items() if (at := log.high_watermark) is not None}
         ends |= {tp: max(end, ends.get(tp, 0)) for tp, end in fetched.ends.items()}
         starts = {tp: log.log_start for tp, log in logs.items() if log.log_start}
-        for name, committed in fetched.committed.items():
-            watched = self.groups.get(name)
-            if watched is None:
-                continue
-            own_ends = {tp: ends[tp] for tp in committed if tp in ends}
-            own_starts = {tp: starts[tp] for tp in committed if tp in starts}
-            unfinished = fetched.unfinished.get(name)
-            watched.history.add(fetched.at_ms, committed, own_ends, own_starts, unfinished)
-            watched.topics = {tp.topic for tp in itertools.chain(committed, watched.owners())}
+        for watched in answered:
+            partitions = [tp for topic in sorted(watched.topics) for tp in by_topic[topic]]
+            watched.history.add(
+                at_ms=fetched.at_ms,
+                committed=fetched.committed[watched.name],
+                ends={tp: ends[tp] for tp in partitions if tp in ends},
+                starts={tp: starts[tp] for tp in partitions if tp in starts},
+                unfinished=fetched.unfinished.get(watched.name),
+                partitions=partitions,
+            )
             if watched.state not in REBALANCES:
                 watched.rebalances_since_ms = None
             elif watched.rebalances_since_ms is None:
@@ -222,5 +235,9 @@ class GroupWatch:
         return leader.high_watermark if leader is not None else None
 
     def _leader_replica(self, tp: TopicPartition) -> ReplicaStatus | None:
+        """Return the leader if it responds. Otherwise, the snapshot has only its old offsets."""
         status = self.partitions.get(tp)
-        return None if status is None else status.leader_replica
+        if status is None or status.leader in self._silent_brokers:
+            return None
+        leader = status.leader_replica
+        return leader if leader.role == "leader" else None

@@ -64,7 +64,10 @@ def _one_line(watch: GroupWatch, groups: Sequence[WatchedGroup], width: int) -> 
             row.add(f" {watch.names.shorten(group.name, name_width)} ")
             if (lag := group.history.lag) is not None:
                 row.add(f"{figures.short_count(lag)} ", group.history.lag_style)
-            row.add(*_trend_label(group)).add("  ")
+            row.add(*_trend_label(group))
+            if records := sum(group.history.group_lag.without_commit):
+                row.add(f" ({figures.short_count(records)} without a commit)", "dim")
+            row.add("  ")
         row.add(_others_text(watch, count), "dim")
         if row.width <= width:
             break
@@ -74,12 +77,11 @@ def _one_line(watch: GroupWatch, groups: Sequence[WatchedGroup], width: int) -> 
 
 
 def _trend_label(group: WatchedGroup) -> Span:
-    """Return the words after a group's lag. The lag is not known while the group coordinator does
-    not respond, and may be more while the end of a partition is unknown."""
+    """Return the words after a group's lag. An incomplete lag has no trend."""
     history = group.history
     if history.lag is None:
         return "not known", "warn"
-    if not history.are_all_ends_known:
+    if not history.group_lag.is_complete:
         return "or more", "warn"
     if history.keeps_up:
         return ("keeps up" if history.read_per_s else "caught up"), "good"

@@ -78,7 +78,7 @@ class Groups(GroupPageBase[WatchedGroup]):
         return self.selected_row()
 
     def watched_partitions(self) -> list[tuple[str, int]]:
-        return [tp for group in self.visible_rows() for tp in group.partitions]
+        return [tp for group in self.visible_rows() for tp in group.history.partitions]
 
     def fetch(self) -> list[Reader]:
         if self.view.is_external:
@@ -161,7 +161,7 @@ class Groups(GroupPageBase[WatchedGroup]):
         text.add(left(word, STATE), style)
         members = figures.NONE if group.described is None else str(len(group.members))
         text.add(right(members, MEMBERS))
-        text.add(right(figures.short_count(history.lag), LAG), history.lag_style).add("  ")
+        text.add(right(group_rows.format_lag(history.group_lag), LAG), history.lag_style).add("  ")
         text.extend(group_rows.lag_graph(history, graph, self.view.symbols)[0])
         if width >= SCALE_FROM:
             scale = group_rows.graph_scale(history, graph)

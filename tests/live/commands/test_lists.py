@@ -53,6 +53,25 @@ def listed(kind: str, field: str, *target: str) -> dict[str, Any]:
     return {row[kind]: row[field] for row in rows}
 
 
+def test_the_lag_of_a_stopped_group_says_what_it_leaves_out(filled: LiveCluster) -> None:
+    with Admin(cluster=NAME) as admin:
+        admin.commit("half", {TopicPartition("far", 0): 1})
+        admin.commit("end", {TopicPartition("far", 0): 5})
+        admin.commit("beyond", {TopicPartition("near", 0): 6})
+    for command in (["ls"], ["describe", "half", "end", "beyond", "all"]):
+        rows = json.loads(ok("group", *command, "-c", NAME, "-o", "json"))["groups"]
+        lags = {
+            r["group"]: (r["lag"], r["is_lag_complete"], r["records_without_commit"]) for r in rows
+        }
+        assert lags["half"] == (4, False, 5)
+        assert lags["end"] == (0, False, 5)
+        assert lags["beyond"] == (0, False, None)
+        assert lags["all"] == (12, True, 0)
+    assert "at least 4 5 " in " ".join(ok("group", "ls", "-c", NAME).split())
+    text = ok("group", "describe", "half", "-c", NAME)
+    assert "lag at least 4  (5 records in 1 partition without a commit)" in text
+
+
 def test_totals_are_right_or_unknown(filled: LiveCluster) -> None:
     by_name = ("-c", NAME)
     by_address = ("-b", filled.bootstrap)
@@ -80,5 +99,7 @@ def test_totals_are_right_or_unknown(filled: LiveCluster) -> None:
     assert result.stdout.splitlines()[1].split()[-3:] == ["1", "-", "-"]
     assert "the records and size of 1 topic are not known" in result.stderr
     result = kcluster("group", "ls", *by_name)
-    assert [line.split()[-1] for line in result.stdout.splitlines()] == ["LAG", "-", "0", "3"]
+    lags = [line.split("  ")[-1].strip() for line in result.stdout.splitlines()]
+    assert lags == ["LAG", "at least 8", "0", "3"]
+    assert listed("group", "lag", *by_name) == {"all": None, "one": 0, "shared": 3}
     assert f"group describe -c {NAME} all" in result.stderr

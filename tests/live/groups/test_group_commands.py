@@ -151,6 +151,8 @@ def test_groups_are_listed_described_reset_and_deleted(cluster: LiveCluster, sta
         "epoch": None,
         "assignment_epoch": None,
         "lag": 0,
+        "is_lag_complete": True,
+        "records_without_commit": 0,
     }
     [member] = json.loads(ok("group", "members", group, "-c", "live", "-o", "json"))["members"]
     assert [p["partition"] for p in member["partitions"]] == [0, 1, 2]
