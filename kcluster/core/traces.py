@@ -59,7 +59,8 @@ class WarningKind:
     """A follower has refused damaged records from its leader."""
     COMMITTED_TRUNCATED: Final = "committed records truncated"
     """A follower has lost committed records that its leader lacked, after an unclean or lossy
-    election. An earlier warning that it has kept them no longer holds."""
+    election. An earlier warning that it has kept them no longer holds. The text begins with the
+    partition and a colon, which the supervisor relies on."""
     COMMITTED_KEPT: Final = "committed records kept"
     """A follower has refused to truncate committed records that its leader lacked."""
     OLD_FILES: Final = "old files"

@@ -176,6 +176,7 @@ def build_snapshot(
         changed_packages=description.packages.changed,
         missing_packages=description.packages.missing,
         broker_session_ms=description.broker_session_ms,
+        possible_losses=description.possible_losses,
     )
     return with_health(snapshot)
 

@@ -295,6 +295,10 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
     They are among the `problems`."""
     broker_session_ms: int = 0
     """The time after which the coordinator fences a broker that sends no heartbeats."""
+    possible_losses: dict[str, dict[int, int]] | None = None
+    """The wall clock time in ms of the last possible loss of acknowledged records, by topic and
+    partition. An entry stays until the cluster stops, a snapshot is restored, or its topic is
+    deleted. None for any other Kafka, and for a cluster that an earlier release has started."""
 
     @property
     def is_healthy(self) -> bool:

@@ -150,14 +150,29 @@ def test_a_start_that_a_fault_has_failed_is_tried_again_after_the_fault() -> Non
     assert advice(snapshot) == "next: kcluster heal 1\nthen: kcluster start-broker 2"
 
 
-def test_a_possible_loss_is_a_problem_until_the_isr_is_full_and_then_a_warning() -> None:
-    recovering = cluster(isr=[1], may_lack_records=True)
-    assert "1 partition in which records may be missing" in recovering.problems
-    assert advice(recovering) == "the cluster is recovering, and needs no command"
-    recovered = cluster(may_lack_records=True)
-    assert recovered.is_healthy
-    [(text, hint)] = texts.describe_warnings(recovered)
-    assert (text, hint) == ("t-0 got a leader that may have lost records", "kcluster why t-0")
+@pytest.mark.parametrize("isr", [[1], [1, 2, 3]])
+def test_a_possible_loss_is_the_first_warning_and_no_problem(isr: list[int]) -> None:
+    lossy = cluster(isr=isr, may_lack_records=len(isr) == 1)
+    lossy = with_health(replace(lossy, possible_losses={"t": {0: 5}}, changed_packages=["zmq"]))
+    assert (lossy.health, lossy.problems) == (cluster(isr=isr).health, cluster(isr=isr).problems)
+    assert next(texts.describe_warnings(lossy)) == (
+        "acknowledged records may be lost in t-0 (shown until the cluster stops)",
+        "kcluster why t-0 -c dev",
+    )
+
+
+def test_the_hint_of_a_loss_prefers_a_topic_of_the_user() -> None:
+    partitions = cluster(topic="__consumer_offsets").partitions + cluster().partitions
+    losses = {partition.topic: {0: 5} for partition in partitions}
+    lossy = replace(cluster(), partitions=partitions, possible_losses=losses)
+    assert [hint for _, hint in texts.describe_warnings(lossy)] == ["kcluster why t-0 -c dev"]
+
+
+def test_the_metadata_tells_of_a_loss_only_if_the_supervisor_cannot() -> None:
+    flagged = cluster(may_lack_records=True)
+    [(text, _)] = texts.describe_warnings(flagged)
+    assert text == "acknowledged records may be lost in t-0"
+    assert not list(texts.describe_warnings(replace(flagged, possible_losses={})))
 
 
 @pytest.mark.parametrize(

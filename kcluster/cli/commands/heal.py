@@ -93,7 +93,7 @@ def repair(cluster: ClusterName = DEFAULT_CLUSTER, timeout: wait.Timeout = None)
     output.success(f"cluster {cluster} has no fault, and all its replicas are in sync")
     _note_what_remains(snapshot)
     for text, hint in describe_warnings(snapshot):
-        output.note(f"{text}: {hint}")
+        output.note(f"warning: {text}: {hint}")
 
 
 def _parse_fault_numbers(words: list[str]) -> list[int]:

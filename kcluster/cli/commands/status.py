@@ -263,7 +263,7 @@ def _diagnosis_lines(snapshot: ClusterSnapshot, *, is_wide: bool) -> Iterator[tu
         yield from ((text, "") for text in describe_availability(snapshot, most))
         yield from ((text, "bold") for text in describe_way_back(problems))
     for text, hint in describe_warnings(snapshot):
-        yield f"· {text}: {hint}", ""
+        yield f"warning: {text}: {hint}", "yellow"
 
 
 def _process_row(process: CoordinatorStatus | BrokerStatus) -> dict[str, Any]:

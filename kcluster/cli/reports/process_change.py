@@ -17,7 +17,7 @@ from kcluster.observe import change_texts
 from kcluster.observe.build_status import build_snapshot, request_metadata_image
 from kcluster.observe.diagnosis.availability import describe_availability
 from kcluster.observe.diagnosis.problems import Kind, diagnose, steps_for_processes, way_back
-from kcluster.observe.diagnosis.texts import describe_problem, format_steps
+from kcluster.observe.diagnosis.texts import describe_possible_loss, describe_problem, format_steps
 from kcluster.observe.outages import OutageTracker
 from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot
 from kcluster.processes.datadir.journal import last_events
@@ -56,8 +56,11 @@ class ProcessChangeNotes:
         for line in lines:
             output.note(line)
         with contextlib.suppress(UsageError):
-            for line in _describe_state(self._connections.snapshot(), ids, back_after_ms):
+            snapshot = self._connections.snapshot()
+            for line in _describe_state(snapshot, ids, back_after_ms):
                 output.note(line)
+            for text, hint in describe_possible_loss(snapshot, since_ms=self._begun_ms):
+                output.note(f"warning: {text}: {hint}")
 
     def _elected_ms(self, before: ClusterSnapshot, ids: Sequence[int]) -> float | None:
         """Return after how long the last partition that these brokers led had a new leader, as the

@@ -343,7 +343,7 @@ class BrokerCore:
             self.context.authorization = RequestAuthorizer(self.state)
         # If the process exits without a controlled shutdown from here on, the marker is missing.
         turn.disk.append(Delete(CLEAN_SHUTDOWN))
-        self.checkpoints.load()
+        self.checkpoints.load(has_lost_power=self._restart is RestartKind.LOSSY)
         previous_broker_epoch = self.checkpoints.read_previous_broker_epoch()
         self.replica_set.recover(turn, self._restart)
         self.channel.begin(turn, previous_broker_epoch)

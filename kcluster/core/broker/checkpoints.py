@@ -67,10 +67,12 @@ class Checkpoints:
         self.depending: dict[str, set[TopicPartition]] = {}
         """By file: logs that must go offline if this turn's write to it fails."""
 
-    def load(self) -> None:
+    def load(self, *, has_lost_power: bool = False) -> None:
+        """Read all checkpoints. A power failure explains an empty file that is not synced."""
         self.problems = []
         for path in ALL:
-            self._written[path] = self._read_offsets(path)
+            may_be_empty = has_lost_power and path != files.LOG_STARTS
+            self._written[path] = self._read_offsets(path, may_be_empty=may_be_empty)
 
     def read_previous_broker_epoch(self) -> int:
         """Return the broker epoch in the clean-shutdown marker, or -1 if there is none."""
@@ -80,13 +82,16 @@ class Checkpoints:
             self.problems.append(f"{files.CLEAN_SHUTDOWN} is not used: {error}")
             return -1
 
+    def was_synced(self, tp: TopicPartition) -> bool:
+        return self._checkpointed_offset(files.RECOVERY_POINTS, tp) > 0
+
     def _checkpointed_offset(self, path: str, tp: TopicPartition) -> int:
         return self._written.get(path, {}).get(tp, 0)
 
-    def _read_offsets(self, path: str) -> dict[TopicPartition, int]:
+    def _read_offsets(self, path: str, *, may_be_empty: bool) -> dict[TopicPartition, int]:
         try:
             data = self._disk.read(path, 0, _FILE_BYTES)
-            if not data and self._disk.size(path) == 0:
+            if not data and self._disk.size(path) == 0 and not may_be_empty:
                 # A missing file is normal, but an empty one is never written.
                 raise CorruptLogError("it is empty")
             return files.parse_offsets(data)

@@ -67,7 +67,7 @@ class LocalReplicas(msgspec.Struct, eq=False):
     notices: list[str] = []
     """A message for each problem that was found on disk since the start."""
     losses: list[str] = []
-    """A message for each truncation of committed records since the start."""
+    """A message for each truncation of committed records since the start, in existing logs."""
     _sync_tokens: Iterator[int] = msgspec.field(default_factory=lambda: count(1))
     """Shared by all logs, because the sync of a deleted log may end when a new log has the same
     path."""
@@ -109,11 +109,16 @@ class LocalReplicas(msgspec.Struct, eq=False):
             if topic == _METADATA_LOG:
                 continue
             tp = TopicPartition(topic, int(index))
+            notice_count = len(self.notices)
             topic_id = self._read_topic_id(name) or self._restore_topic_id(turn, name)
             if topic_id is None:
                 self._rename_as_stray(turn, name, "its topic id cannot be read")
-                continue
-            self._recover_replica(turn, restart, name, tp, topic_id)
+            may_be_empty = restart is RestartKind.LOSSY and not self._checkpoints.was_synced(tp)
+            if may_be_empty and self._state.files.size(f"{name}/{FILE_NAME}") == 0:
+                # The power failure explains the lost topic id, so only the events tell of it.
+                del self.notices[notice_count:]
+            if topic_id is not None:
+                self._recover_replica(turn, restart, name, tp, topic_id)
         self._checkpoints.write_lowered_offsets(turn)
         if self._state.files.size(GAPS_FILE) >= 0:
             for replica in self._state.replicas.values():
@@ -400,6 +405,7 @@ class LocalReplicas(msgspec.Struct, eq=False):
         """Remove a replica. `purge_removed_dirs` deletes its files later."""
         self._remove(replica)
         self._leaving[replica.log.directory] = ""
+        self.losses = [text for text in self.losses if not text.startswith(f"{replica.tp}:")]
 
     def purge_removed_dirs(self, turn: Turn, max_operations: int) -> int:
         """Rename the directories of removed replicas, and then delete them, with at most

@@ -33,7 +33,6 @@ class Kind(enum.Enum):
     SHORTAGE = enum.auto()
     FAILED_LOGS = enum.auto()
     UNDER_REPLICATED = enum.auto()
-    MISSING_RECORDS = enum.auto()
     REGISTRY = enum.auto()
     NO_METADATA = enum.auto()
     MISSING_PACKAGES = enum.auto()
@@ -326,10 +325,6 @@ class _Diagnosis:
             waits_for=f"{_broker_names(outside_isr)} to catch up",
             steps=self.steps_for(outside_isr),
         )
-        # With a full ISR, the loss has happened, and nothing is left to wait for.
-        if count := sum(partition.may_lack_records for partition in under_replicated):
-            text = f"{pluralize(count, 'partition')} in which records may be missing"
-            yield Problem(Kind.MISSING_RECORDS, text)
 
     def _throttles(self) -> Iterator[Problem]:
         """Yield the throttle unless it only slows down a reassignment, which is its purpose."""

@@ -9,6 +9,7 @@ import msgspec
 
 from kcluster.basics.command_hints import command_with_name
 from kcluster.basics.wording import join_with_and, printable
+from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.observe.diagnosis.availability import (
     describe_availability,
     find_effects,
@@ -118,11 +119,28 @@ def explain_problems(snapshot: ClusterSnapshot) -> tuple[str, str]:
     return why, format_steps(way_back(problems), options) or f"kcluster status{options}"
 
 
+def describe_possible_loss(
+    snapshot: ClusterSnapshot, since_ms: int = 0
+) -> Iterator[tuple[str, str]]:
+    """Yield one warning and its command line if partitions may have lost acknowledged records
+    after the wall clock time `since_ms`."""
+    if (losses := snapshot.possible_losses) is None:
+        lossy = [p for p in snapshot.partitions if p.may_lack_records]
+        end = ""
+    else:
+        lossy = [
+            p for p in snapshot.partitions if losses.get(p.topic, {}).get(p.partition, 0) > since_ms
+        ]
+        end = " (shown until the cluster stops)"
+    if lossy:
+        first = min(lossy, key=lambda partition: partition.topic in INTERNAL_TOPICS)
+        text = f"acknowledged records may be lost in {partition_names(lossy)}{end}"
+        yield text, command_with_name("why", str(first.tp), f" -c {snapshot.name}")
+
+
 def describe_warnings(snapshot: ClusterSnapshot) -> Iterator[tuple[str, str]]:
     """Yield what the user should know although it is no problem, each with a command line."""
-    if lossy := [partition for partition in snapshot.partitions if partition.may_lack_records]:
-        text = f"{partition_names(lossy)} got a leader that may have lost records"
-        yield text, command_with_name("why", str(lossy[0].tp))
+    yield from describe_possible_loss(snapshot)
     if snapshot.changed_packages:
         names = ", ".join(snapshot.changed_packages)
         text = f"the files of {names} have changed since the cluster started"

@@ -191,6 +191,7 @@ class CommandHandler:
             registry=supervisor.registry.status() if supervisor.registry is not None else None,
             packages=self.installation.changes,
             broker_session_ms=cluster.broker_session_ms,
+            possible_losses=supervisor.recorder.possible_losses,
         )
 
     # --- commands -------------------------------------------------------------------------

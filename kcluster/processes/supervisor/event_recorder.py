@@ -3,7 +3,8 @@
     traces of server processes --.
     starts, ends, commands ------+--> EventRecorder --> journal on disk, and following clients
 
-No server depends on these events. The supervisor learns from them which logs have failed.
+No server depends on these events. The supervisor learns from them which logs have failed, and
+which partitions may have lost acknowledged records.
 """
 
 from __future__ import annotations
@@ -77,6 +78,8 @@ class EventRecorder:
         self.next_seq = next_seq
         self.counts: Counter[str] = Counter()
         """Number of events of each kind since the supervisor started."""
+        self.possible_losses: dict[str, dict[int, int]] = {}
+        """See `ClusterSnapshot.possible_losses`. The metadata forgets a loss with a full ISR."""
         self._on_events = on_events
         self._refusals: deque[tuple[str, str]] = deque(maxlen=REFUSALS_MAX)
 
@@ -118,6 +121,7 @@ class EventRecorder:
         """Convert a batch of traces from a server process to cluster events, and publish them."""
         events = []
         for trace in traces:
+            self._track_losses(trace, wall_ms)
             if process != COORDINATOR and isinstance(trace, CONTROLLER_DECISIONS):
                 continue
             if isinstance(trace, t.RequestRefused):
@@ -154,6 +158,18 @@ class EventRecorder:
             )
         if events:
             self._publish_events(events)
+
+    def _track_losses(self, trace: t.Trace, wall_ms: int) -> None:
+        match trace:
+            case t.Elected(topic, partition, source="unclean" | "lossy"):
+                self.possible_losses.setdefault(topic, {})[partition] = wall_ms
+            case t.Warned(text, t.WarningKind.COMMITTED_TRUNCATED):
+                # The election may have taken place before this supervisor started.
+                topic, _, number = text.partition(":")[0].rpartition("-")
+                if number.isdecimal():
+                    self.possible_losses.setdefault(topic, {})[int(number)] = wall_ms
+            case t.TopicCreated(topic) | t.TopicDeleted(topic):
+                self.possible_losses.pop(topic, None)
 
     def _publish_events(self, events: Sequence[ClusterEvent]) -> None:
         self.counts.update(event.event for event in events)

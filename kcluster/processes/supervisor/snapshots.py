@@ -167,6 +167,7 @@ class SnapshotCommands:
             supervisor.record_event("process", "Restored", text, supervisor.processes[COORDINATOR])
             await self._kill_all_processes()
             files.commit_restore(directory, snapshot)
+            supervisor.recorder.possible_losses.clear()
             ended = snapshot.ended
             self._restore_brokers(snapshot)
         except (OSError, CorruptLogError) as error:

@@ -387,6 +387,8 @@ class Description(msgspec.Struct, frozen=True, tag=True):
     packages: PackageChanges = PackageChanges()
     broker_session_ms: int = 0
     fault_ended_ms: int = 0
+    possible_losses: dict[str, dict[int, int]] | None = None
+    """See `ClusterSnapshot.possible_losses`."""
 
     @property
     def like_kafka(self) -> str:

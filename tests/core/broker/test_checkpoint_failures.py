@@ -136,6 +136,46 @@ def test_no_record_of_a_damaged_log_counts_as_committed() -> None:
     assert (stage[1].records(), stage[1].log.high_watermark) == ([b"a", b"b", b"c"], 3)
 
 
+@pytest.mark.parametrize(
+    ("restart", "path", "content", "is_told"),
+    [
+        ("lossy", files.HIGH_WATERMARKS, b"", False),
+        ("lossy", files.RECOVERY_POINTS, b"", False),
+        ("lossy", files.HIGH_WATERMARKS, b"garbage", True),
+        ("lossy", files.LOG_STARTS, b"", True),
+        ("crash", files.HIGH_WATERMARKS, b"", True),
+    ],
+)
+def test_a_bad_checkpoint_is_told_unless_a_power_failure_explains_it(
+    restart: str, path: str, content: bytes, *, is_told: bool
+) -> None:
+    stage = Stage(1)
+    stage.create([1])
+    stage[1].asks(produce(b"a"), 9)
+    stage.wait(POINTS_MS)
+    stage[1].disk.files[path].data[:] = content
+    stage.restart(1, restart)
+    named = [notice.split()[0] for notice in stage[1].core.replica_set.notices]
+    assert named == ([path] if is_told else [])
+
+
+@pytest.mark.parametrize(
+    ("restart", "recovery_point", "is_told"),
+    [("lossy", 0, False), ("lossy", 1, True), ("crash", 0, True)],
+)
+def test_an_emptied_topic_id_is_told_unless_a_power_failure_came_before_its_sync(
+    restart: str, recovery_point: int, *, is_told: bool
+) -> None:
+    stage = Stage(1)
+    stage.create([1])
+    stage[1].asks(produce(b"a"), 9)
+    stage.wait(POINTS_MS)
+    stage[1].disk.files[files.RECOVERY_POINTS].data[:] = files.format_offsets({TP: recovery_point})
+    stage[1].disk.files[f"{TP}/partition.metadata"].data.clear()
+    stage.restart(1, restart)
+    assert bool(stage[1].core.replica_set.notices) == is_told
+
+
 def test_log_starts_survive_a_power_failure() -> None:
     stage = Stage(1)
     stage.create([1])

@@ -40,6 +40,16 @@ def test_an_isr_change_gives_one_event_that_comes_from_the_controller() -> None:
     assert (segment.type, segment.process, segment.partition) == ("segment", 1, 0)
 
 
+@pytest.mark.parametrize("source", ["isr", "elr", "preferred", "none", "unclean", "lossy"])
+def test_an_unsafe_election_is_a_possible_loss_until_its_topic_is_deleted(source: str) -> None:
+    recorder, _ = make_recorder()
+    recorder.add_traces(COORDINATOR, 1, 1000, 0, [t.Elected("t", 2, -1, 1, 5, source)])
+    recorder.add_traces(COORDINATOR, 1, 2000, 0, [t.Elected("t", 2, 1, 2, 6, "isr")])
+    assert recorder.possible_losses == ({"t": {2: 1000}} if source in ("unclean", "lossy") else {})
+    recorder.add_traces(COORDINATOR, 1, 3000, 0, [t.TopicDeleted("t")])
+    assert recorder.possible_losses == {}
+
+
 def test_a_refusal_is_one_event_although_several_brokers_report_it() -> None:
     recorder, events = make_recorder()
     for broker in (1, 2):

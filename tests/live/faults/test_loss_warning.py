@@ -1,0 +1,92 @@
+"""The commands warn when acknowledged records may be lost, and only then."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from kcluster.supervisor_client.directories import cluster_directory
+from tests.support.commands import kcluster
+
+pytestmark = [pytest.mark.live, pytest.mark.extended, pytest.mark.timeout(180)]
+
+NAME = "loss-warning"
+WARNING = "acknowledged records may be lost"
+WARNING_OF_TOPIC = f"{WARNING} in a-b-0 (shown until the cluster stops): kcluster why a-b-0"
+
+
+def run(command: str) -> str:
+    """Run a command that must succeed, and return all that it has printed as one line."""
+    result = kcluster(*command.split(), "-c", NAME)
+    assert result.returncode == 0, result.stderr
+    return " ".join((result.stdout + result.stderr).split())
+
+
+def healthy_status() -> str:
+    return run("status --wait-healthy")
+
+
+@pytest.fixture(autouse=True)
+def cluster(live_home: Path) -> Iterator[None]:
+    run("up -d --any-port")
+    yield
+    run("down --force")
+    run(f"purge --confirm {NAME}")
+
+
+def test_only_a_power_loss_of_all_replicas_is_warned_of_until_a_restore() -> None:
+    run("topic create a-b -p 1 -r 3")
+    run("produce a-b first")
+    run("snapshot save before")
+    for harmless in ("--all", "--all --coordinator", "--leader-of a-b-0 --power-loss"):
+        run(f"kill-broker {harmless}")
+        assert WARNING not in run("start-broker --all") + healthy_status()
+    run("kill-broker --all --coordinator --power-loss")
+    for printed in (run("start-broker --all"), healthy_status(), run("repair")):
+        assert printed.count(WARNING_OF_TOPIC) == 1
+    assert json.loads(run("status -o json"))["notices"] == []
+    assert "unclean recovery" in run("why a-b-0")
+    assert WARNING not in run("restart-broker 1")
+    assert WARNING_OF_TOPIC in healthy_status()
+    run("snapshot restore before")
+    assert WARNING not in healthy_status()
+
+
+def test_the_loss_of_a_single_replica_is_warned_of_until_its_topic_or_cluster_ends() -> None:
+    run("topic create a-b -p 1 -r 1")
+    run("kill-broker --leader-of a-b-0 --power-loss")
+    assert WARNING_OF_TOPIC in run("start-broker --all")
+    run("topic delete a-b")
+    run("topic create a-b -p 1 -r 1")
+    run("produce a-b first")
+    assert WARNING not in healthy_status()
+    run("stop-broker --leader-of a-b-0")
+    [segment] = cluster_directory(NAME).glob("broker-*/a-b-0/*.log")
+    segment.write_bytes(b"")
+    assert WARNING_OF_TOPIC in run("start-broker --all")
+    assert "a-b-0 is damaged" in healthy_status()
+    run("down")
+    run("up -d --any-port")
+    assert WARNING not in healthy_status()
+
+
+def test_an_unclean_election_is_warned_of_and_so_is_its_truncation_in_a_later_run() -> None:
+    run("topic create a-b -p 1 -r 3")
+    run("stop-broker 2 3")
+    run("produce a-b first")
+    run("stop-broker 1")
+    assert WARNING not in run("start-broker 2")
+    run("elect-leaders --unclean a-b-0")
+    status = json.loads(kcluster("status", "-c", NAME, "-o", "json").stdout)
+    assert list(status["possible_losses"]["a-b"]) == ["0"]
+    run("down")
+    run("up -d --any-port")
+    assert WARNING_OF_TOPIC in healthy_status()
+    assert "first" not in run("consume a-b --from start --exit")
+    run("topic delete a-b")
+    run("topic create a-b -p 1 -r 3")
+    run("produce a-b second")
+    assert "lost" not in healthy_status()
