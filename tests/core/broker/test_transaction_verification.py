@@ -10,9 +10,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kcluster.basics.limits import Limits
-from kcluster.basics.partitions import TopicId
+from kcluster.basics.partitions import READ_COMMITTED, TopicId
 from kcluster.core.broker import transactional_produce
 from kcluster.core.broker.inter_broker_client import RESPONSE_MS
+from kcluster.core.coordinators.transactions.markers import RETRY_MS
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch, State
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import ON_THE_BUS, ProcessStalled, Request
@@ -24,7 +25,16 @@ from kcluster.wire.messages.end_txn import EndTxnResponse
 from kcluster.wire.messages.init_producer_id import InitProducerIdResponse
 from kcluster.wire.messages.produce import PartitionProduceData, ProduceRequest
 from kcluster.wire.records.batches import TRANSACTIONAL
-from tests.support.core.broker.stage import TOPIC_ID, TP, batch, is_response, produce, produced
+from tests.support.core.broker.stage import (
+    TOPIC_ID,
+    TP,
+    batch,
+    fetch,
+    fetched,
+    is_response,
+    produce,
+    produced,
+)
 from tests.support.core.broker.transactions_stage import (
     ID,
     STATE_ID,
@@ -561,3 +571,23 @@ def check(chaos: Chaos) -> None:
         assert TP in transaction.partitions
     stage.wait(TIMEOUT_MS + 1_000)
     assert log.last_stable_offset == log.high_watermark == log.log_end_offset
+
+
+@pytest.mark.parametrize("end_version", [4, 5])
+def test_records_of_an_epoch_that_the_coordinator_lacks_are_aborted(end_version: int) -> None:
+    """TXN-7. Without verification, a partition can get ahead as it does by a power loss."""
+    transactions = pair(transaction_partition_verification_enable="false")
+    producer = begin(transactions, 0)
+    lost = ProducerIdAndEpoch(producer.id, producer.epoch + 1)
+    assert not produced(transactions.ask(write(lost), V1)).error_code
+    transactions.ask(end(producer), end_version, to=2)
+    transactions.stage.wait(2 * RETRY_MS)
+    transactions.settle()
+    request = fetch(0)
+    request.isolation_level = READ_COMMITTED
+    part = fetched(transactions.ask(request, 12))
+    assert part.last_stable_offset == part.high_watermark == 2
+    assert [aborted.first_offset for aborted in part.aborted_transactions] == [0]
+    refused = produced(transactions.ask(write(lost, 1), V1))
+    assert refused.error_code == ErrorCode.INVALID_PRODUCER_EPOCH
+    assert not produced(transactions.ask(write(begin(transactions, 0)), V1)).error_code

@@ -7,6 +7,11 @@
 Each partition of a transaction gets a *marker*, a record that says whether the transaction was
 committed. A marker may be written twice, which changes nothing, so every error is retried until the
 partition has one. Only a partition that was deleted needs none (KAFKA-5202).
+
+A partition that refuses the producer epoch is *ahead*: it has later transactions, which
+`__transaction_state` has lost. Nobody can commit them, so it gets an abort marker with the highest
+epoch, and the transaction is completed with that epoch. Kafka stops sending, and leaves the
+transaction incomplete (`TransactionMarkerRequestCompletionHandler`).
 """
 
 from __future__ import annotations
@@ -49,14 +54,16 @@ class DecidedTransaction(msgspec.Struct, eq=False):
     unsent: set[TopicPartition]
     sent: set[TopicPartition] = set()
     """The partitions in requests that have no response yet."""
+    ahead: set[TopicPartition] = set()
+    """The partitions that have refused the producer epoch of the transaction."""
 
 
 class MarkerSender(msgspec.Struct, eq=False, dict=True):
     _coordinator_epoch: int
     _image: Callable[[], ClusterImage]
     _send: Send
-    _complete: Callable[[Turn, str, TransactionMetadata], None]
-    """`_complete(turn, id, transaction)` is called when all partitions have their marker. When it
+    _complete: Callable[[Turn, DecidedTransaction], None]
+    """`_complete(turn, decided)` is called when all partitions have their marker. When it
     raises ApiError, it is called again later."""
     _deadlines: Deadlines
     _decided: dict[str, DecidedTransaction] = {}
@@ -108,14 +115,14 @@ class MarkerSender(msgspec.Struct, eq=False, dict=True):
     def _send_markers(self, turn: Turn, decided: DecidedTransaction) -> None:
         """Send the missing markers to those leaders that are known."""
         image = self._image()
-        by_leader: dict[int, list[TopicPartition]] = {}
+        requests: dict[tuple[int, bool], list[TopicPartition]] = {}
         for tp in sorted(decided.unsent):
             state = image.partition(tp)
             if state is None:
                 decided.unsent.discard(tp)
             elif state.leader != NO_LEADER:
-                by_leader.setdefault(state.leader, []).append(tp)
-        for leader, partitions in by_leader.items():
+                requests.setdefault((state.leader, tp in decided.ahead), []).append(tp)
+        for (leader, _), partitions in requests.items():
             self._send_request(turn, decided, leader, partitions)
 
     def _send_request(
@@ -127,11 +134,12 @@ class MarkerSender(msgspec.Struct, eq=False, dict=True):
         decided.unsent.difference_update(partitions)
         decided.sent.update(partitions)
         self._requests += 1
-        transaction = decided.transaction
+        is_ahead = decided.ahead.issuperset(partitions)
+        transaction = decided.transaction.with_highest_epoch() if is_ahead else decided.transaction
         marker = WritableTxnMarker(
             producer_id=transaction.producer.id,
             producer_epoch=transaction.producer.epoch,
-            transaction_result=transaction.state is State.PREPARE_COMMIT,
+            transaction_result=transaction.state is State.PREPARE_COMMIT and not is_ahead,
             topics=[
                 WritableTxnMarkerTopic(name=topic, partition_indexes=indexes)
                 for topic, indexes in partitions_by_topic(partitions).items()
@@ -152,15 +160,15 @@ class MarkerSender(msgspec.Struct, eq=False, dict=True):
         if self._is_closed:
             return
         markers = response.markers if response is not None else ()
-        written = {
-            TopicPartition(topic.name, part.partition_index)
+        errors = {
+            TopicPartition(topic.name, part.partition_index): part.error_code
             for marker in markers
             for topic in marker.topics
             for part in topic.partitions
-            if part.error_code == ErrorCode.NONE
         }
         decided.sent.difference_update(partitions)
-        decided.unsent.update(tp for tp in partitions if tp not in written)
+        decided.unsent.update(tp for tp in partitions if errors.get(tp) != ErrorCode.NONE)
+        decided.ahead.update(tp for tp in errors if errors[tp] == ErrorCode.INVALID_PRODUCER_EPOCH)
         if not decided.sent:
             self._complete_or_retry(turn, decided)
         self._send_due_markers(turn)
@@ -170,7 +178,7 @@ class MarkerSender(msgspec.Struct, eq=False, dict=True):
         later."""
         if not decided.unsent:
             try:
-                self._complete(turn, decided.id, decided.transaction)
+                self._complete(turn, decided)
                 del self._decided[decided.id]
                 return
             except ApiError:

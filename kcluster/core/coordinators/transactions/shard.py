@@ -25,7 +25,12 @@ from kcluster.config.releases import Release
 from kcluster.core import traces
 from kcluster.core.coordinators.shard import OnAppended, Shard, ShardLog, ShardPhase
 from kcluster.core.coordinators.transactions import records, transaction
-from kcluster.core.coordinators.transactions.markers import RETRY_MS, MarkerSender, Send
+from kcluster.core.coordinators.transactions.markers import (
+    RETRY_MS,
+    DecidedTransaction,
+    MarkerSender,
+    Send,
+)
 from kcluster.core.coordinators.transactions.transaction import (
     ProducerIdAndEpoch,
     State,
@@ -111,6 +116,10 @@ class TransactionShard(Shard):
         """The entry of each transactional id."""
         self.open: dict[str, TransactionEntry] = {}
         """The ids whose transaction is not complete."""
+        partition = image().partition(log.tp)
+        self._may_lack_records = partition is not None and partition.recovering
+        self._outdated_producer_ids: set[int] = set()
+        """The producer ids that were loaded from a log that may have lost their latest epochs."""
         self._next_full_warning_ms = 0
         self._image = image
         self._new_producer_id = new_producer_id
@@ -130,6 +139,8 @@ class TransactionShard(Shard):
                 # not recognize a repeated InitProducerId.
                 stored = msgspec.structs.replace(stored, previous_producer_id=-1)
             self.entries[id] = TransactionEntry(stored)
+            if self._may_lack_records:
+                self._outdated_producer_ids.add(stored.producer.id)
 
     def on_loaded(self, turn: Turn, took_ms: int) -> None:
         has_fenced = False
@@ -192,10 +203,11 @@ class TransactionShard(Shard):
             self._refuse_new_id(turn, id)
         if (
             old is not None
-            and self._is_fenced_by_restore(old.producer)
+            and expected is None
+            and self._may_have_later_epochs(old.producer)
             and transaction.next_state(TransactionEvent.INITIALIZE, old) is State.EMPTY
         ):
-            old = None  # a fenced producer may have the next epochs of this producer id
+            old = None  # the producer gets a new id, so that no epoch is given twice (TXN-8)
         version = self._protocol_version()
         new = transaction.init_producer(
             old=old,
@@ -437,6 +449,10 @@ class TransactionShard(Shard):
         """Whether the producer began before the cluster was restored from a snapshot (TXN-5)."""
         return 0 <= producer.id < self._image().fenced_producer_ids_end
 
+    def _may_have_later_epochs(self, producer: ProducerIdAndEpoch) -> bool:
+        """Whether clients and partitions may have epochs of a producer id that the log has lost."""
+        return self._is_fenced_by_restore(producer) or producer.id in self._outdated_producer_ids
+
     def _committed_state(
         self, id: str, producer: ProducerIdAndEpoch | None
     ) -> TransactionMetadata | None:
@@ -498,10 +514,14 @@ class TransactionShard(Shard):
 
         self.log.when_committed(turn, entry.end_offset, send_markers_or_notify)
 
-    def _complete_transaction(self, turn: Turn, id: str, prepared: TransactionMetadata) -> None:
+    def _complete_transaction(self, turn: Turn, decided: DecidedTransaction) -> None:
         """Store that a transaction is complete, now that all its partitions have their marker.
         Raises ApiError."""
+        id = decided.id
+        prepared = decided.transaction
         assert self.entries[id].transaction is prepared, "only this may follow its decision"
+        if decided.ahead:
+            prepared = prepared.with_highest_epoch()
         self._store_state(turn, id, transaction.complete_transaction(prepared, turn.wall_ms), None)
 
 

@@ -158,6 +158,11 @@ class TransactionMetadata(msgspec.Struct, frozen=True, gc=False):
             return ProducerIdAndEpoch(self.next_producer_id, 0)
         return self.producer
 
+    def with_highest_epoch(self) -> TransactionMetadata:
+        """Return this state with all producers fenced. The next one gets a new producer id."""
+        producer = ProducerIdAndEpoch(self.producer.id, LAST_EPOCH + 1)
+        return msgspec.structs.replace(self, producer=producer, previous_producer_id=-1)
+
 
 def next_state(event: TransactionEvent, transaction: TransactionMetadata) -> State | None:
     """Look up in `TABLE` the state after `event`, or None if nothing changes. Raises ApiError if

@@ -38,7 +38,7 @@ A0 = TopicPartition("a", 0)
 A1 = TopicPartition("a", 1)
 B0 = TopicPartition("b", 0)
 LEADERS = {A0: 1, A1: 2, B0: 1}
-TOPIC_IDS = {"a": bytes(15) + b"a", "b": bytes(15) + b"b"}
+TOPIC_IDS = {"a": bytes(15) + b"a", "b": bytes(15) + b"b", FakeShardLog.tp.topic: bytes(15) + b"s"}
 
 
 def stored(state: State, **more: Any) -> TransactionMetadata:
@@ -93,9 +93,11 @@ class Coordinator:
         settings: TransactionSettings | None = None,
         version: int = 2,
         fenced: int = 0,
+        is_recovering: bool = False,
     ) -> None:
         """`transactions` are the records of `ID`, all committed. `version` is the level of the
-        feature `transaction.version`. Producers with ids below `fenced` began before a restore."""
+        feature `transaction.version`. Producers with ids below `fenced` began before a restore.
+        `is_recovering` says that the coordinator was elected although its log may lack records."""
         batch = [records.state_record(ID, transaction) for transaction in transactions]
         self.log = log or FakeShardLog(batch, len(batch))
         self.turn = Turn()
@@ -109,6 +111,7 @@ class Coordinator:
             self.image.replay(r.TopicCreated(topic, topic_id))
         for tp, leader in LEADERS.items():
             self.lead(tp, leader)
+        self.lead(self.log.tp, 1, is_recovering=is_recovering)
         self.markers: list[Marker] = []
         """The requests to leaders that are not answered."""
         self.next_producer_id: int | ErrorCode = 100
@@ -134,7 +137,7 @@ class Coordinator:
             self._again = slice(len(batch), len(self.log.records))
             self.commit()
 
-    def lead(self, tp: TopicPartition, leader: int) -> None:
+    def lead(self, tp: TopicPartition, leader: int, *, is_recovering: bool = False) -> None:
         replicas = [1, 2, 3]
         topic_id = TOPIC_IDS[tp.topic]
         self.image.replay(
@@ -146,6 +149,7 @@ class Coordinator:
                 leader=leader,
                 leader_epoch=0,
                 partition_epoch=0,
+                recovering=is_recovering,
             )
         )
 
