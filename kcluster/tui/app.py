@@ -32,6 +32,7 @@ from kcluster.tui.pages import import_page, pages_in_bar
 from kcluster.tui.pages.events import Events
 from kcluster.tui.pages.help import Help
 from kcluster.tui.pages.overview import Overview
+from kcluster.tui.pages.problems import Problems
 from kcluster.tui.terminal.driver import TerminalDriver
 from kcluster.tui.terminal.shutdown import TuiShutdownGuard
 from kcluster.tui.view import DOWN, RecordedKeyPress, View
@@ -422,6 +423,9 @@ class Top(App[str]):
 
     def action_events(self) -> None:
         self.switch_to(Events)
+
+    def action_problems(self) -> None:
+        self._toggle_page(Problems, lambda: Problems(self))
 
     def action_log(self) -> None:
         from kcluster.tui.pages.process_log import ProcessLogPage  # noqa: PLC0415 - slow

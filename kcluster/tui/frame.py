@@ -69,7 +69,7 @@ class Frame:
             self._top_line(pages[0].name, width),
             *status_lines.header_lines(view, width, height),
         ]
-        view.problem_lines = len(lines) - 2
+        view.header_height = len(lines) - 1
         shown_page: object = pages[-1]
         notices = view.notices[-NOTICES_MAX:] if height >= BROKERS_FROM else view.notices[-1:]
         below = [fit_line(((f" {clean(notice)}", "warn"),), width) for notice in notices]

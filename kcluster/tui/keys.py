@@ -134,6 +134,7 @@ KEYS = (
     ),
     KeyBinding("enter", "enter", "enter", "", "go into what is under the cursor"),
     KeyBinding("escape", "escape", "esc", "", "go back, or clear what was typed"),
+    KeyBinding("exclamation_mark", "problems", "!", "", "list all problems and warnings"),
     KeyBinding("e", "events", "e", "events", "list all events"),
     KeyBinding(
         "v", "level", "v", "", "choose which events are shown: the main ones, all, or one type"

@@ -16,10 +16,13 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 import msgspec
 
 from kcluster.basics.addresses import format_address
+from kcluster.basics.command_hints import make_hints_runnable
 from kcluster.basics.process_ids import COORDINATOR, TUI_CLIENT_ID, bus_address_of_id
+from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
+from kcluster.observe.diagnosis.availability import find_effects, partition_names
 from kcluster.observe.diagnosis.problems import ENDED, Problem, diagnose, way_back
 from kcluster.observe.diagnosis.steps import Step
-from kcluster.observe.diagnosis.texts import summarize_problems
+from kcluster.observe.diagnosis.texts import describe_warnings
 from kcluster.observe.outages import OutageTracker
 from kcluster.observe.snapshot import (
     BrokerStatus,
@@ -120,8 +123,10 @@ class View:
     """Why there are no updates; empty while they arrive. The last state stays visible, dimmed."""
     diagnosis: Sequence[Problem] = ()
     """The problems of the cluster in `snapshot`."""
-    summary: Sequence[str] = ()
-    """The texts for `diagnosis` in the header."""
+    effects: Sequence[str] = ()
+    """What clients cannot do because of these problems."""
+    warnings: Sequence[tuple[str, str]] = ()
+    """What the user should know although it is no problem, each with a command line."""
     steps: Sequence[Step] = ()
     """The steps that end the problems, in the order in which they work."""
     traffic: dict[int, TrafficHistory] = field(default_factory=dict)
@@ -142,9 +147,8 @@ class View:
     """Whether the user has chosen the selected process itself, such as by its digit."""
     aims_at_leader: bool = False
     """Whether the user has moved to a partition since. The selection then follows its leader."""
-    problem_lines: int = 0
-    """How many lines the header has for problems and the next step. `Frame` sets it, so that a page
-    can keep its layout when the cluster breaks."""
+    header_height: int = 1
+    """The number of lines of the header, from which a page knows the height of the terminal."""
     level: str = "main"
     is_frozen: bool = False
     note: str = ""
@@ -339,7 +343,10 @@ class View:
             self.topic_names.update(partition.topic for partition in snapshot.partitions)
         self.snapshot = snapshot
         self.diagnosis = diagnose(snapshot)
-        self.summary = summarize_problems(snapshot, self.diagnosis)
+        self.effects = _summarize_effects(snapshot) if self.diagnosis else ()
+        self.warnings = [
+            (text, make_hints_runnable(command)) for text, command in describe_warnings(snapshot)
+        ]
         self.steps = way_back(self.diagnosis)
         if not self.past or snapshot.at_ms - self.past[-1].at_ms >= PAST_STEP_MS:
             self.past.append(snapshot)
@@ -501,6 +508,17 @@ class View:
         self.note = clean(text)
         self.note_style = style
         self.note_ms = self.snapshot.at_ms if self.snapshot is not None else 0
+
+
+def _summarize_effects(snapshot: ClusterSnapshot) -> list[str]:
+    """Return what clients cannot do, beginning with what affects most partitions of users."""
+    by_what: dict[str, list[PartitionStatus]] = {}
+    for effect, partitions in find_effects(snapshot).items():
+        by_what.setdefault(effect.what, []).extend(partitions)
+    order = sorted(
+        by_what, key=lambda what: -sum(p.topic not in INTERNAL_TOPICS for p in by_what[what])
+    )
+    return [f"{what}: {partition_names(by_what[what], most=1)}" for what in order]
 
 
 def next_in_cycle(values: Sequence[str], value: str) -> str:

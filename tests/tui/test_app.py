@@ -218,7 +218,7 @@ def test_only_rows_that_have_changed_are_redrawn() -> None:
             await pilot.pause()
 
     asyncio.run(run())
-    assert sorted(set(drawn)) == [*range(3, 16), 39], "the coordinator, the cards, and the keys"
+    assert sorted(set(drawn)) == [*range(4, 17), 39], "the coordinator, the cards, and the keys"
 
 
 def test_the_screen_follows_the_size_of_the_terminal() -> None:

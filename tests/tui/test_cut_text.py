@@ -8,13 +8,13 @@ import pytest
 from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui import keys
 from kcluster.tui.app import Top
-from kcluster.tui.overview import status_lines
 from kcluster.tui.overview.event_panel import event_line
 from kcluster.tui.page import Page
 from kcluster.tui.pages import BAR
 from kcluster.tui.pages.help import TERMS, Help
 from kcluster.tui.pages.overview import Overview
 from kcluster.tui.pages.partition import PartitionPage
+from kcluster.tui.pages.problems import Problems
 from kcluster.tui.pages.topics import Topics
 from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain_text
@@ -76,16 +76,12 @@ def test_the_help_has_the_whole_text_of_each_key_and_term(width: int) -> None:
         assert text in words
 
 
-@pytest.mark.parametrize("height", [16, 24, 48])
-def test_the_header_has_each_problem_or_shows_that_it_is_cut(height: int) -> None:
+def test_the_page_of_problems_has_the_whole_text_of_each() -> None:
     snapshot = examples.snapshot()
     strict = [msgspec.structs.replace(partition, min_isr=3) for partition in snapshot.partitions]
     view = View(name="dev")
     view.update(ClusterUpdate(msgspec.structs.replace(snapshot, partitions=strict), []))
-    assert len(view.summary) > 2
     for width in range(60, 201):
-        lines = status_lines.header_lines(view, width, height)
-        header = " ".join(plain_text(line).strip() for line in lines)
-        if not all(text in header for text in view.summary):
-            assert header.endswith("…")
-            assert not plain_text(lines[-1]).endswith("   "), "the last line is full"
+        words = words_of(Problems(Top(view)), width)
+        assert all(problem in words for problem in snapshot.problems)
+        assert "because the ISR is smaller than min.insync.replicas=3" in words

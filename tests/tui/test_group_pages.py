@@ -38,8 +38,8 @@ def _no_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(page, "every_s", 0.0)
 
 
-PAGE_TOP = 4
-"""The lines above the page: the bar, the health, the next step and the brokers."""
+PAGE_TOP = 5
+"""The lines above the page: the bar, the header and the brokers."""
 
 
 def shown(size: tuple[int, int], keys: Sequence[str], watch: GroupWatch | None = None) -> str:

@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 from rich.cells import cell_len
 
+from kcluster.observe.diagnosis.problems import with_health
 from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui.app import Top
 from kcluster.tui.overview.broker_lag_history import BrokerLagHistory
@@ -171,9 +172,12 @@ def test_a_card_has_the_logs_of_its_own_broker_by_topic():
 @pytest.mark.parametrize("size", SIZES)
 def test_the_file_system_is_shown_when_it_is_nearly_full_or_has_a_fault(size):
     snapshot = with_broker(examples.snapshot(), 1, disk_used=98, disk_free=2)
-    fault = ActiveFault(4, "disk", "2", "is full", examples.NOON_MS)
-    text = "".join(lines_of(view_of(replace(snapshot, faults=[fault])), size))
-    assert (text.count("file system 98% full"), text.count("disk fault 4")) == (1, 1)
+    fault = ActiveFault(4, "disk", "2", "is full", examples.NOON_MS, brokers=[2])
+    text = "".join(lines_of(view_of(replace(snapshot, faults=[fault])), size)[4:])
+    assert (
+        text.count("file system 98% full"),
+        text.count("disk" if size[0] == 80 else "1 fault: disk 2"),
+    ) == (1, 1)
 
 
 # --- partitions ---------------------------------------------------------------------------
@@ -191,7 +195,7 @@ def test_a_partition_has_its_isr_and_the_legend_explains_its_letters(size):
 @pytest.mark.parametrize("size", [(60, 16), *SIZES])
 def test_the_header_says_that_writes_are_refused_below_min_isr(size):
     snapshot = examples.snapshot()
-    assert "refused" not in lines_of(view_of(snapshot), size)[1]
+    assert "refused" not in lines_of(view_of(snapshot), size)[2]
     strict = [replace(partition, min_isr=3) for partition in snapshot.partitions]
     lines = lines_of(view_of(replace(snapshot, partitions=strict)), size)
     assert "writes with acks=all are refused" in lines[1] + lines[2]
@@ -203,14 +207,15 @@ def test_refused_writes_keep_their_place_beside_partitions_without_a_leader():
     first, *others = [replace(partition, min_isr=3) for partition in snapshot.partitions]
     view = view_of(replace(snapshot, partitions=[replace(first, leader=-1), *others]))
     header = " ".join(" ".join(lines_of(view, (80, 24))[1:4]).split())
-    assert "1 partition without a leader" in header
+    assert "… ! details" in header
+    assert "writes and reads are refused" in lines_of(view, (140, 40))[2]
     assert "writes with acks=all are refused" in header
 
 
 def test_a_dead_leader_that_nobody_has_replaced_is_named_beside_the_health_of_status():
     snapshot = with_broker(examples.snapshot(is_third_down=False), 1, state="killed", pid=None)
-    lines = lines_of(view_of(replace(snapshot, health="degraded")), (100, 24))
-    assert "DEGRADED  2/3 brokers up  broker 1 is killed" in lines[1]
+    lines = lines_of(view_of(with_health(snapshot)), (100, 24))
+    assert "DEGRADED  2/3 brokers up  1 problem" in lines[1]
     assert "writes and reads get no response: clicks-0 and 3 more" in lines[2]
     assert "in sync" not in row_of(lines, "KILLED")
 
@@ -225,7 +230,7 @@ def with_offsets_topic(user_partitions: int) -> View:
 @pytest.mark.parametrize("user_partitions", [0, 3, 100])
 def test_internal_topics_have_one_row_that_is_always_visible_with_their_problems(user_partitions):
     lines = lines_of(with_offsets_topic(user_partitions), (100, 24))
-    assert "__consumer_offsets" not in "".join(lines)
+    assert "__consumer_offsets" not in "".join(lines[4:])
     assert "50 partitions  50 below min ISR" in row_of(lines, "+ internal topics")
 
 

@@ -62,7 +62,7 @@ def test_active_faults_stand_in_the_header_and_above_the_menu_that_ends_them() -
     other = msgspec.structs.replace(link_fault, number=4, target="3>coordinator")
     snapshot = msgspec.structs.replace(examples.snapshot(), faults=[link_fault, other])
     view.update(ClusterUpdate(snapshot, []))
-    assert "fault 1: link 1-2: drops all messages; fault 4: " in picture(view, (160, 30))
+    assert "2 faults: link 1-2, link 3>coordinator" in picture(view, (160, 30))
     menu = picture(view, (120, 30), ["c"])
     assert "fault 4: link 3>coordinator: drops all messages" in menu
     assert "h    end all faults" in menu

@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
-from kcluster.tui.overview.segment_bar import axis_of, segment_bar
+from kcluster.tui.overview.segment_bar import axis_of, log_bytes, segment_bar
 from kcluster.tui.widgets.lines import plain_text
 from kcluster.tui.widgets.symbols import UNICODE
 
@@ -65,6 +65,18 @@ def test_deleted_segments_leave_a_mark_and_a_dead_replica_does_not_shrink_the_ot
     assert bars(
         replica("leader", [9000], 9800), replica("down", [0, 200, 400], 600, lag=9200), largest=800
     ) == ["·▆▆▆▆▆▆▆▆▆▆▆▆", " ▄▖▄▖▆▆▁▁▁▁▁▁"]
+
+
+def test_a_large_lag_or_a_larger_partition_leaves_room_for_the_segments() -> None:
+    leader = replica("leader", [0, 10, 20], 1200)
+    assert bars(leader, replica("down", [0, 10, 20], 30, lag=1170))[1] == " ▄▖▄▖▆▆▁▁▁▁▁▁"
+    assert bars(replica("leader", [0, 400, 800], 1200), largest=10**6) == [" ▄▖▖▆▆       "]
+
+
+def test_an_old_log_does_not_set_the_scale_of_a_partition_without_a_leader() -> None:
+    replicas = [replica("down", [0], 5000), replica("down", [90_000, 90_400, 90_800], 91_200)]
+    assert bars(*replicas)[1] == "·▄▄▄▖▄▄▄▖▆▆▆▆"
+    assert log_bytes(PartitionStatus("orders", 0, -1, 0, [], [], replicas)) == 1200
 
 
 def test_a_bar_keeps_its_width_with_more_segments_than_columns() -> None:

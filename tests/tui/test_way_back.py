@@ -85,6 +85,8 @@ def test_three_faults_are_named_once_and_the_next_step_follows(
     tui: Tui, size: tuple[int, int]
 ) -> None:
     tui.show(cluster("running killed running", "killed", [LINK]))
+    assert "2 problems  1 fault: link 1-3" in tui.lines(*size)[1]
+    tui.press("exclamation_mark")
     words = tui.words(*size)
     for text in ("the coordinator is killed", "broker 2 is killed", "link 1-3: drops all messages"):
         assert words.count(text) == 1
@@ -121,7 +123,8 @@ def test_the_next_step_tries_a_failed_broker_again_and_loses_no_records(tui: Tui
     orphan = replace(snapshot.partitions[-1], leader=-1, isr=[3])
     brokers = [*others, replace(third, start_failure="its port is in use")]
     tui.show(with_health(replace(snapshot, brokers=brokers, partitions=[orphan])))
-    assert "its port is in use" in tui.words()
+    tui.press("exclamation_mark")
+    assert "its port is in use" in tui.words(160, 48)
     tui.press("h")
     assert tui.commands == ["repair"]
 

@@ -17,6 +17,7 @@ from typing import Final
 import msgspec
 
 from kcluster.basics.clock import monotonic_ms, wall_ms
+from kcluster.basics.process_ids import COORDINATOR
 from kcluster.errors import NotFound, UsageError
 from kcluster.processes.supervisor.event_recorder import Fields
 from kcluster.processes.supervisor.server_process import ServerProcess
@@ -115,6 +116,7 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
             since_ms=begun_ms,
             ends_ms=None if for_ms is None else begun_ms + for_ms,
             struck=0 if isinstance(fault, RequestFault) else None,
+            brokers=sorted(set(fault.process_ids) - {COORDINATOR}) if fault.process_ids else None,
         )
         until = "" if for_ms is None else f", for {for_ms / 1000:g} s"
         is_slow_disk = isinstance(fault, DiskFault) and fault.delay_ms > 0

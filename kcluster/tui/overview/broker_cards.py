@@ -9,7 +9,7 @@ from kcluster.basics.wording import pluralize
 from kcluster.observe.snapshot import BrokerStatus
 from kcluster.tui.overview import broker_figures
 from kcluster.tui.overview.broker_figures import LagGraph
-from kcluster.tui.overview.status_lines import cpu_percent, state_label
+from kcluster.tui.overview.status_lines import cpu_percent, name_faults, state_label
 from kcluster.tui.overview.topic_sizes import TopicSize
 from kcluster.tui.view import View
 from kcluster.tui.widgets import figures
@@ -43,19 +43,20 @@ class CardLayout(NamedTuple):
     """The height of the graph of lag."""
     topic_rows: int
 
-    @classmethod
-    def for_terminal(cls, height: int) -> CardLayout:
-        if height >= 48:
-            return cls(lag_rows=4, topic_rows=4)
-        if height >= 36:
-            return cls(lag_rows=2, topic_rows=3)
-        return cls(lag_rows=1, topic_rows=2)
-
     @property
     def height(self) -> int:
         """The other rows are the frame, the partitions, the traffic in both directions, the changes
         of state, and the size of all logs."""
         return 7 + self.lag_rows + self.topic_rows
+
+
+LAYOUTS = (
+    (48, CardLayout(lag_rows=4, topic_rows=4)),
+    (36, CardLayout(lag_rows=2, topic_rows=3)),
+    (0, CardLayout(lag_rows=1, topic_rows=2)),
+    (0, CardLayout(lag_rows=1, topic_rows=0)),
+)
+"""The layouts from the tallest to the lowest, each with the least height of the terminal."""
 
 
 def draw_cards(view: View, layout: CardLayout, width: int) -> list[Line]:
@@ -75,7 +76,7 @@ def draw_cards(view: View, layout: CardLayout, width: int) -> list[Line]:
             _partitions_line(broker, inner),
             *_traffic_lines(view, broker, columns, inner),
             *_lag_lines(view, broker, lag_graphs[broker.id], inner),
-            _disk_line(view, broker, inner),
+            _disk_line(broker, inner),
             *_topic_lines(view, topics, largest, inner),
         ]
         cards.append(_draw_frame(view, broker, rows, own_width, layout.height))
@@ -103,6 +104,9 @@ def _draw_frame(
         footer_entries = [((text, "dim"),) for text in footer]
     else:
         footer_entries = [key_hints("r start"), key_hints("l log")] if is_selected else []
+    if faults := name_faults(view.snapshot, width - 8, broker.id):
+        footer_entries.insert(0, ((f"{symbols.warns} {faults}", "bad"),))
+        style = "warn" if style == "good" else style
     return draw_box(
         f"{cursor}broker {broker.id} {symbol} {state}",
         rows,
@@ -191,10 +195,9 @@ def _changes_line(changes: dict[int, str], width: int, symbols: Symbols) -> Line
     return row.line()
 
 
-def _disk_line(view: View, broker: BrokerStatus, width: int) -> Line:
-    assert view.snapshot is not None
+def _disk_line(broker: BrokerStatus, width: int) -> Line:
     row = Row().add(left(" disk", LABEL), "label").add(figures.size(broker.size))
-    if problem := broker_figures.disk_problem(view.snapshot, broker):
+    if problem := broker_figures.disk_problem(broker):
         text, style = problem
         return row.add("  ").add(shorten(text, width - row.width), style).line()
     if broker.segments is not None:
@@ -204,8 +207,8 @@ def _disk_line(view: View, broker: BrokerStatus, width: int) -> Line:
 
 def _fold_small_topics(topics: Sequence[TopicSize], rows: int) -> Sequence[TopicSize]:
     """Return at most `rows` entries, of which the last one sums up the topics that have no room."""
-    if len(topics) <= rows:
-        return topics
+    if len(topics) <= rows or not rows:
+        return topics[:rows]
     rest = topics[rows - 1 :]
     others = TopicSize(
         name=f"{len(rest)} others",

@@ -7,7 +7,7 @@ import itertools
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot
+from kcluster.observe.snapshot import BrokerStatus
 from kcluster.tui.overview.broker_lag_history import NOISE
 from kcluster.tui.overview.traffic_history import TrafficHistory
 from kcluster.tui.view import View
@@ -112,11 +112,8 @@ def styled_bars(bars: str, style: str, symbols: Symbols) -> Line:
     return tuple(("".join(run), "edge" if is_faint else style) for is_faint, run in runs)
 
 
-def disk_problem(snapshot: ClusterSnapshot, broker: BrokerStatus) -> Span | None:
-    """Describe a fault of the broker's disk, or a file system that is nearly full."""
-    for fault in snapshot.faults:
-        if fault.kind == "disk" and not {str(broker.id), "all"}.isdisjoint(fault.target.split(",")):
-            return f"disk fault {fault.number}", "bad"
+def disk_problem(broker: BrokerStatus) -> Span | None:
+    """Describe a file system that is nearly full."""
     share = broker.disk_share or 0
     if share < FILE_SYSTEM_WARNS:
         return None

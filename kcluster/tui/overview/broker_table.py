@@ -11,7 +11,7 @@ from kcluster.observe.snapshot import BrokerStatus
 from kcluster.tui.overview import broker_figures
 from kcluster.tui.overview.broker_figures import LagGraph
 from kcluster.tui.overview.broker_states import broker_state_label
-from kcluster.tui.overview.status_lines import cpu_percent, state_label
+from kcluster.tui.overview.status_lines import cpu_percent, name_faults, state_label
 from kcluster.tui.view import View
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import (
@@ -116,7 +116,7 @@ def draw_table(view: View, width: int, height: int, *, with_coordinator: bool) -
     for column in columns:
         if column.heading == "LAG" and lag_graphs:
             span = f"  LAG, last {broker_figures.graph_span_s(lag_width)} s"
-            heading_row.add(left(span, lag_width + 2))
+            heading_row.add(left(span if len(span) <= lag_width + 2 else "", lag_width + 2))
             for broker, row in zip(brokers, rows, strict=True):
                 row.add("  ").extend(_graph_with_marks(lag_graphs[broker.id], symbols))
         if column.heading in ("IN/s", "REC/S") and traffic_width >= GRAPH_MIN:
@@ -208,6 +208,10 @@ def _columns(view: View, brokers: Sequence[BrokerStatus], width: int) -> list[_C
         text = clean(format_address(broker.host, broker.port)) if broker.host else figures.NONE
         return shorten(text, width // 3)
 
+    def faults(broker: BrokerStatus) -> Span | str:
+        injected = name_faults(snapshot, width // 6 - 1, broker.id)
+        return (injected, "bad") if injected else broker_figures.disk_problem(broker) or ""
+
     add("STATE", state, len("x KILLED 59s"), is_number=False)
     add("ADDRESS", address, is_number=False)
     add("RACK", lambda broker: clean(broker.rack or figures.NONE), is_number=False)
@@ -222,7 +226,7 @@ def _columns(view: View, brokers: Sequence[BrokerStatus], width: int) -> list[_C
         add("OUT/s", lambda broker: figures.size(view.traffic[broker.id].rate_out), 4)
     add("DISK", lambda broker: figures.size(broker.size), 4)
     add("SEGS", lambda broker: figures.short_count(broker.segments), 4)
-    add("", lambda broker: broker_figures.disk_problem(snapshot, broker) or "", is_number=False)
+    add("FAULTS", faults, is_number=False)
     add("LAG", lambda broker: broker_figures.lag_text(view, broker), 4)
     add("", lambda broker: broker_figures.trend_text(view, broker), 10, is_number=False)
     return columns

@@ -7,14 +7,14 @@ from collections.abc import Sequence
 
 from kcluster.basics.wording import pluralize
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
-from kcluster.tui.overview.matrix_layout import BELOW_MIN, CURSOR, MatrixLayout, choose_layout
+from kcluster.tui.overview.matrix_layout import BELOW_MIN, CURSOR, ROLE, MatrixLayout, choose_layout
 from kcluster.tui.overview.partition_rows import (
     InternalTopicsRow,
     MatrixRow,
     PartitionRows,
     count_problems,
 )
-from kcluster.tui.overview.segment_bar import axis_of, largest_replica_bytes, segment_bar
+from kcluster.tui.overview.segment_bar import axis_of, log_bytes, segment_bar
 from kcluster.tui.view import View
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import (
@@ -28,8 +28,8 @@ from kcluster.tui.widgets.lines import (
 )
 
 ROLES = {
-    "leader": ("L", "leader", "leader"),
-    "in-sync": ("F", "", "in sync"),
+    "leader": ("L", "reverse", "leader"),
+    "in-sync": ("F", "dim", "in sync"),
     "behind": ("f", "warn", "not in ISR"),
     "down": ("x", "bad", "broker down"),
     "paused": ("p", "warn", "broker paused"),
@@ -50,7 +50,7 @@ def draw_matrix(
     shown_partitions = [row for row in visible if isinstance(row, PartitionStatus)]
     is_below_min_isr = any(partition.is_below_min_isr for partition in shown_partitions)
     layout = choose_layout(view, partitions, inner, is_below_min_isr=is_below_min_isr)
-    largest_bytes = max(map(largest_replica_bytes, shown_partitions), default=0)
+    largest_bytes = max(map(log_bytes, shown_partitions), default=0)
     lines = [_heading_line(view, layout)]
     for row in visible:
         line = Row().add(left(view.symbols.cursor if row is cursor else "", CURSOR), "focus")
@@ -224,8 +224,9 @@ def _add_replica_cells(
         letter, style, _ = ROLES[view.role_of(replica)]
         if replica.broker == partition.leader and replica.role != "leader":
             letter = f"L{letter}"  # No other leader has been elected yet.
-        label = f"{letter:>2}" if layout.brokers else f"{letter:>2} {replica.broker}"
-        line.add(left(label, layout.role - 1), style)
+        line.add(" " * (2 - len(letter))).add(letter, style)
+        if not layout.brokers:
+            line.add(left(f" {replica.broker}", layout.role - ROLE))
         if layout.bar:
             line.extend(segment_bar(replica, axis, layout.bar, view.symbols))
         if layout.size:

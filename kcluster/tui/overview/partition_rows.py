@@ -8,7 +8,6 @@ from typing import NamedTuple
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.observe.snapshot import Key, PartitionStatus
 from kcluster.tui.overview.broker_lag_history import NOISE
-from kcluster.tui.overview.segment_bar import largest_replica_bytes
 from kcluster.tui.overview.traffic_history import STEP_MS
 from kcluster.tui.view import View, next_in_cycle
 
@@ -156,6 +155,10 @@ class PartitionRows:
         rows = self.sorted_rows()
         if self.internal_index is not None:
             self.cursor = rows[self.internal_index].tp
+
+
+def largest_replica_bytes(partition: PartitionStatus) -> int:
+    return max([replica.size or 0 for replica in partition.replicas], default=0)
 
 
 def max_replica_lag(partition: PartitionStatus) -> int:

@@ -16,7 +16,7 @@ from kcluster.tui.widgets.lines import Line, Span
 from kcluster.tui.widgets.symbols import Symbols
 
 SEGMENT_COLUMNS = 2
-"""The width of a segment that only a replica outside the ISR still has, if there is room."""
+"""The number of columns that a bar gets at least for each segment, if there is room."""
 
 
 class SegmentAxis(NamedTuple):
@@ -33,19 +33,27 @@ class SegmentAxis(NamedTuple):
         return max(0, round((offset - self.start) * self.columns / (self.end - self.start)))
 
 
-def largest_replica_bytes(partition: PartitionStatus) -> int:
-    """The size of the partition's largest replica."""
-    return max([replica.size or 0 for replica in partition.replicas], default=0)
+def _newest_replica(partition: PartitionStatus) -> ReplicaStatus:
+    """Return the replica whose log sets the scale. A dead follower must not, because it may still
+    have many segments that the others have deleted."""
+    replicas = partition.current_replicas or [partition.leader_replica]
+    return max(replicas, key=lambda replica: replica.log_end or 0)
+
+
+def log_bytes(partition: PartitionStatus) -> int:
+    return _newest_replica(partition).size or 0
 
 
 def axis_of(partition: PartitionStatus, largest_bytes: int, width: int) -> SegmentAxis:
     """Return the axis for the segment bars of a partition. A partition of `largest_bytes` fills the
     whole width, and a smaller one a part of it."""
     replicas_with_segments = [replica for replica in partition.replicas if replica.segments]
-    starts = [replica.segments[0][0] for replica in partition.current_replicas if replica.segments]
-    start = min(starts, default=0)
+    segments = _newest_replica(partition).segments
+    start = segments[0][0] if segments else 0
     end = max((replica.log_end or 0 for replica in replicas_with_segments), default=0)
-    columns = math.ceil((width - 1) * largest_replica_bytes(partition) / max(largest_bytes, 1))
+    columns = math.ceil((width - 1) * log_bytes(partition) / max(largest_bytes, 1))
+    if any(replica.size for replica in replicas_with_segments):
+        columns = max(columns, min(SEGMENT_COLUMNS * len(segments) - 1, (width - 1) // 2))
     if columns == 1 and any(map(_shows_lag, replicas_with_segments)):
         columns = 2  # There is a column for the segments, and one for the lag.
     return SegmentAxis(min(start, end - 1), end, columns)
@@ -66,10 +74,10 @@ def segment_bar(replica: ReplicaStatus, axis: SegmentAxis, width: int, symbols: 
         end = max(0, min(end, last_column))
     own_axis = axis
     first_offset, _ = replica.segments[0]
-    if replica.size and (first_offset < axis.start or not end):
+    least_columns = max(1, min(SEGMENT_COLUMNS * len(replica.segments), axis.columns // 2))
+    if replica.size and (first_offset < axis.start or end < least_columns):
         # The shared axis has no room for these segments. They get up to half of the bar.
-        wanted_columns = min(SEGMENT_COLUMNS * len(replica.segments), axis.columns // 2)
-        end = max(end, wanted_columns if first_offset < axis.start else 1)
+        end = max(end, least_columns)
         own_axis = SegmentAxis(first_offset, replica.log_end, end)
     starts = [min(own_axis.column(base_offset), end) for base_offset, _ in replica.segments]
     last_filled_column = max(0, end - 1)

@@ -4,12 +4,11 @@ the load."""
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from itertools import accumulate
 
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import pluralize
 from kcluster.observe.diagnosis.problems import Kind
-from kcluster.observe.diagnosis.texts import describe_step, format_steps
+from kcluster.observe.diagnosis.texts import describe_problem, describe_step, format_steps
 from kcluster.observe.held_back_texts import partitions_by_transaction
 from kcluster.observe.snapshot import (
     BrokerStatus,
@@ -22,7 +21,7 @@ from kcluster.tui.overview.load_figures import LoadState
 from kcluster.tui.overview.traffic_history import TrafficHistory
 from kcluster.tui.view import DOWN, View
 from kcluster.tui.widgets import figures
-from kcluster.tui.widgets.lines import Line, Row, Span, clean, shorten, width_of, wrap_lines
+from kcluster.tui.widgets.lines import Line, Row, Span, clean, shorten, width_of
 from kcluster.tui.widgets.symbols import Symbols
 
 HEALTH = {
@@ -30,10 +29,6 @@ HEALTH = {
     "degraded": ("DEGRADED", "warn"),
     "unavailable": ("UNAVAILABLE", "bad"),
 }
-
-PROBLEM_LINES = ((36, 3), (24, 2), (0, 1))
-"""From which height of the terminal the problems may have how many lines below the line about the
-health."""
 
 NEXT_STEP_HEIGHT = 20
 """A lower terminal has no line with the next step."""
@@ -46,30 +41,30 @@ RARE_MS = 5_000
 
 
 def header_lines(view: View, width: int, height: int) -> list[Line]:
-    """Draw what is wrong with the cluster, and below it the next step, for a terminal of this
-    size."""
-    lines = [health_line(view, width)]
-    if view.snapshot is None or view.problem:
-        return lines
-    room = next(count for least, count in PROBLEM_LINES if height >= least)
-    rest = view.summary[_count_fitting_problems(view, width) :]
-    texts = wrap_lines(clean("; ".join(rest)), width - 2) if rest else []
-    if len(texts) > room:
-        texts[room - 1 :] = [shorten(" ".join(texts[room - 1 :]), width - 2)]
-    lines += [Row().add(f" {text}", _problem_style(view)).line(width) for text in texts]
-    if view.diagnosis and not view.is_external and height >= NEXT_STEP_HEIGHT:
-        lines.append(_next_step_line(view, width))
-    return lines
+    """Draw the health, what clients cannot do, and the next step, for a terminal of this size. The
+    number of lines does not depend on the state of the cluster, so that no page moves."""
+    parts = [_effects_line]
+    if not view.is_external and height >= NEXT_STEP_HEIGHT:
+        parts.append(_next_step_line)
+    is_known = view.snapshot is not None and not view.problem
+    lines = [draw(view, width) if is_known else Row().line(width) for draw in parts]
+    return [_health_line(view, width), *lines]
 
 
-def health_line(view: View, width: int) -> Line:
-    """Draw the health of the cluster, its first problems, and its traffic if there is room."""
+def _health_line(view: View, width: int) -> Line:
+    """Draw the health, the number of problems, the faults, and the traffic if there is room."""
     snapshot = view.snapshot
     row = _draw_health(view, width)
     if snapshot is None or view.problem:
         return row.line(width)
-    if count := _count_fitting_problems(view, width):
-        row.add(f"  {clean('; '.join(view.summary[:count]))}", _problem_style(view))
+    count = f"  {pluralize(len(snapshot.problems), 'problem')}"
+    reserved = len("  every 2s ") if view.is_external else 0
+    if snapshot.problems and row.width + len(count) + reserved <= width:
+        row.add(count)
+    if view.warnings:
+        row.add(f"  {pluralize(len(view.warnings), 'warning')}", "warn")
+    if snapshot.faults:
+        row.add(f"  {name_faults(snapshot, width - row.width - 2)}", "warn")
     if snapshot.notices:
         found = f"{pluralize(len(snapshot.notices), 'finding')} on disk"
         texts = (f"  {found}: see the warnings among the events", f"  {found}")
@@ -94,6 +89,9 @@ def _draw_health(view: View, width: int) -> Row:
     if view.problem:
         return row.add(f"{symbols.ended} NO RESPONSE  ", "bad").add(clean(view.problem), "warn")
     word, style = HEALTH[snapshot.health]
+    if snapshot.is_healthy and (view.diagnosis or view.warnings):
+        word = "FAULT ACTIVE" if snapshot.faults else word
+        style = "warn"
     symbol = {"good": symbols.up, "warn": symbols.warns, "bad": symbols.ended}[style]
     running = sum(view.is_reachable(broker) for broker in snapshot.brokers)
     row.add(f"{symbol} {word}", style)
@@ -105,15 +103,31 @@ def _draw_health(view: View, width: int) -> Row:
     return row
 
 
-def _count_fitting_problems(view: View, width: int) -> int:
-    """Return how many texts of the summary fit into the line about the health."""
-    reserved = len("  every 2s ") if view.is_external else 0
-    room = width - _draw_health(view, width).width - reserved
-    return sum(used <= room for used in accumulate(2 + width_of(text) for text in view.summary))
+def name_faults(snapshot: ClusterSnapshot, width: int, broker_id: int | None = None) -> str:
+    """Name the injected faults, or those of one broker, with as much detail as fits."""
+    faults = [
+        fault
+        for fault in snapshot.faults
+        if broker_id is None or fault.brokers is None or broker_id in fault.brokers
+    ]
+    if not faults:
+        return ""
+    count = pluralize(len(faults), "fault")
+    targets = clean(", ".join(f"{fault.kind} {fault.target}" for fault in faults))
+    kinds = ",".join(fault.kind for fault in faults)
+    texts = (f"{count}: {targets}", f"{count}: {kinds}", kinds)
+    return next((text for text in texts if width_of(text) <= width), count)
 
 
-def _problem_style(view: View) -> str:
-    return "bad" if view.snapshot is not None and view.snapshot.health == "unavailable" else "warn"
+def _effects_line(view: View, width: int) -> Line:
+    """Draw what clients cannot do, and the warnings. Without either, draw the problems."""
+    urgent = [*view.effects, *(text for text, _ in view.warnings)]
+    texts = urgent or [describe_problem(problem) for problem in view.diagnosis]
+    if not texts:
+        return Row().add(" no problem found", "dim").line(width)
+    key = Row().add("  !", "key").add(" details ", "dim")
+    row = Row().add(f" {_join_to_fit(texts, width - key.width - 1)}", "bad" if urgent else "")
+    return row.pad_to(width - key.width).extend(key.line()).line(width)
 
 
 def _next_step_line(view: View, width: int) -> Line:
@@ -130,9 +144,13 @@ def _next_step_line(view: View, width: int) -> Line:
     elif view.needs_user:
         row.add("no key removes the cause; when you have, press ").add("h", "key")
         text = " to repair"
-    else:
+    elif view.diagnosis:
         waits = (problem.waits_for for problem in view.diagnosis if problem.waits_for)
         text = f"wait for {next(waits, 'the cluster to recover')}; no key is needed"
+    elif view.warnings:
+        _, text = view.warnings[0]
+    else:
+        return Row().line(width)
     return row.add(shorten(clean(text), width - row.width)).line(width)
 
 

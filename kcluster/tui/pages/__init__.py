@@ -11,6 +11,7 @@ groups          the list of groups
 group           the members and the lag of one group
 events          all events
 faults          the active faults, and what each outage did
+problems        all problems, warnings and steps
 learn           the lessons
 clients         the connected clients
 process_log     the end of the log file of a process

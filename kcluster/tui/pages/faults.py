@@ -91,9 +91,7 @@ class Faults(ListPage[ActiveFault | Outage]):
         elif row is not None and (steps := self._steps_to_end(row)):
             self.host.take_step(steps[0])
         elif row is not None:
-            self.view.show_note(
-                "no step ends this outage sooner; the header says what it waits for"
-            )
+            self.view.show_note("no step ends this outage sooner; ! shows what it waits for")
 
     def _steps_to_end(self, outage: Outage) -> list[Step]:
         snapshot = self.view.snapshot

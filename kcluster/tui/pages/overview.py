@@ -29,9 +29,8 @@ if TYPE_CHECKING:
 
 EVENTS_MORE = 10
 
-FRAME = 3
-"""The number of lines of the TUI that are not the page's: the bar, the health and the keys."""
-
+FRAME = 2
+"""The number of lines for the bar and the keys."""
 
 WIDE = 100
 """The minimum width at which the line about the newest outage also shows its time, and the key that
@@ -45,8 +44,8 @@ GROUP_ROWS = ((44, 5), (36, 3))
 """The number of groups in their box, by the least height of the terminal. A lower terminal has one
 line for all groups."""
 
-PARTITIONS_MIN = 7
-"""The events are left out if the partitions would otherwise get fewer lines than this."""
+EVENTS_MIN = 4
+"""The height of a box with a routine event and one other."""
 
 
 class PanelHeights(NamedTuple):
@@ -79,20 +78,10 @@ def _groups_height(view: View, screen: int) -> int:
 
 def panel_heights(view: View, rows: int, width: int, height: int) -> PanelHeights:
     """Divide the height of the page among the panels of the Overview. `rows` is the number of rows
-    that the partitions have."""
-    screen = height + FRAME + view.problem_lines
-    count = len(view.brokers)
+    that the partitions have. To make room for them, first the events shrink, then the cards, and
+    then the events are left out."""
+    screen = height + FRAME + view.header_height
     is_local = not view.is_external
-    cards = None
-    if is_local and screen >= CARDS_FROM and 0 < count <= width // broker_cards.CARD_WIDTH_MIN:
-        cards = CardLayout.for_terminal(screen)
-        brokers = cards.height
-    else:
-        # An external cluster usually has so many partitions that they need the room more.
-        has_tall_table = is_local and screen >= 24
-        share_of_screen = screen * 3 // 8 if has_tall_table else screen // 4 - 3
-        broker_rows_max = max(3, share_of_screen)
-        brokers = broker_table.FRAME_AND_HEADING + min(count, broker_rows_max)
     coordinator_from = CARDS_FROM if is_local else 20
     coordinator = 1 if screen >= coordinator_from else 0
     if screen >= 44 and is_local:
@@ -105,15 +94,30 @@ def panel_heights(view: View, rows: int, width: int, height: int) -> PanelHeight
     outage = 1 if shows_outage else 0
     unknown = min(len(status_lines.missing_info_texts(view)), screen // 10)
     groups = _groups_height(view, screen)
-    rest = height - coordinator - brokers - groups - outage - load - unknown
+    rest = height - coordinator - groups - outage - load - unknown
+    whole_table = max(2, rows) + partition_matrix.FRAME_AND_HEADING
+    # This is 12 partitions and the row of internal topics in 40 lines, and 6 and that row in 24.
+    least_table = min(whole_table, screen * 3 // 8 + 1)
+    count = len(view.brokers)
+    cards = None
+    if is_local and screen >= CARDS_FROM and 0 < count <= width // broker_cards.CARD_WIDTH_MIN:
+        # The line of an outage is kept free, so that a fault does not change the cards.
+        room = rest - (1 - outage) - least_table - EVENTS_MIN
+        layouts = [layout for least, layout in broker_cards.LAYOUTS if screen >= least]
+        cards = next((layout for layout in layouts if layout.height <= room), layouts[-1])
+        brokers = cards.height
+    else:
+        # An external cluster usually has so many partitions that they need the room more.
+        has_tall_table = is_local and screen >= 24
+        share_of_screen = screen * 3 // 8 if has_tall_table else screen // 4 - 3
+        brokers = broker_table.FRAME_AND_HEADING + min(count, max(3, share_of_screen))
+    rest -= brokers
     # A kill gives seven lines of events: command, signal, end, fencing, ISR, election, groups.
     sizes = ((44, 9), (36, 7), (30, 5), (22, 4))
-    events = next((lines for least, lines in sizes if screen >= least), 0)
+    usual = next((lines for least, lines in sizes if screen >= least), 0)
     # Lines that the partitions do not need go to the events.
-    unused = rest - events - max(2, rows) - partition_matrix.FRAME_AND_HEADING
-    if events and unused > 0:
-        events += min(EVENTS_MORE, unused)
-    elif rest - events < PARTITIONS_MIN:
+    events = min(max(usual, rest - whole_table), usual + EVENTS_MORE, rest - least_table)
+    if not usual or events < EVENTS_MIN:
         events = 0
     return PanelHeights(
         cards=cards,

@@ -327,6 +327,8 @@ class ActiveFault(msgspec.Struct, frozen=True):
     """How many requests have triggered the fault. None unless its kind is request."""
     client_ids: list[str] = []
     """The client ids of these requests, at most STRUCK_CLIENTS_MAX."""
+    brokers: list[int] | None = []
+    """The brokers that the target names. None if the fault is for all brokers."""
 
     @property
     def text(self) -> str:

@@ -186,6 +186,23 @@ def test_the_coordinator_dies_and_comes_back_and_the_screen_lives(cluster: LiveC
     play(story)
 
 
+def test_each_kind_of_fault_is_in_the_header_and_on_its_brokers(cluster: LiveCluster) -> None:
+    async def story(screen: Screen) -> None:
+        await screen.until_seen("▲ FAULT ACTIVE", "4 faults: link 1-2, clients 2, disk 3, request")
+        footers = next(line for line in screen.text.splitlines() if line.startswith("╰"))
+        kinds = [re.findall("link|clients|disk|request", card) for card in footers.split("╯╰")]
+        assert kinds == [["link", "request"], ["link", "clients", "request"], ["disk", "request"]]
+
+    try:
+        ok("fault", "link", "1-2", "--delay", "1ms", "-c", "live")
+        ok("fault", "clients", "2", "-c", "live")
+        ok("fault", "disk", "3", "--slow", "1ms", "-c", "live")
+        ok("fault", "request", "--api", "Produce", "--delay", "1ms", "-c", "live")
+        play(story, size=(140, 40))
+    finally:
+        ok("heal", "-c", "live")
+
+
 @pytest.mark.extended
 def test_the_steps_in_the_header_mend_three_faults_at_once(cluster: LiveCluster) -> None:
     ok("fault", "link", "1-3", "-c", "live")
@@ -193,6 +210,7 @@ def test_the_steps_in_the_header_mend_three_faults_at_once(cluster: LiveCluster)
     ok("kill-broker", "2", "--coordinator", "-c", "live")
 
     async def story(screen: Screen) -> None:
+        await screen.press("!")
         await screen.until_seen("broker 2 is killed", "broker 3 is paused", "link 1-3")
         for step in ("resume broker 3", "end fault", "start the coordinator, broker 2"):
             await screen.until_seen(f"press h to {step}")

@@ -102,7 +102,7 @@ def test_an_old_message_format_is_named(screen: Screen, monkeypatch: pytest.Monk
 @pytest.mark.extended
 def test_the_list_goes_on_above_the_first_row(screen: Screen) -> None:
     numbered(screen, 900)
-    text = screen.see(SMALL, *OPEN_MADE, ["value 899"], *["pageup"] * 30, ["value 400 "])
+    text = screen.see(SMALL, *OPEN_MADE, ["value 899"], *["pageup"] * 34, ["value 400 "])
     assert "live" not in text
 
 
