@@ -121,6 +121,8 @@ class ClusterWatch(ZmqClient):
         self._image: ClusterImage | None = None
         self._image_requested_s = 0.0
         self._reports: dict[int, BrokerReport] = {}
+        self._lost_power: set[int] = set()
+        """The processes whose files a power loss has changed since they were last read."""
         self._partitions = PartitionStatusCache()
         self._events: list[ClusterEvent] = []
         self._seen_s = 0.0
@@ -145,20 +147,22 @@ class ClusterWatch(ZmqClient):
         events = self._events
         self._events = []
         assert self._description is not None
+        self._lost_power.update(event.process for event in events if event.event == "PowerLost")
         self._read_files_of_down_brokers(self._description)
         snapshot = build_snapshot(self._description, self._image, self._reports, self._partitions)
         return ClusterUpdate(snapshot, events)
 
     def _read_files_of_down_brokers(self, description: c.Description) -> None:
-        """Make a report from the files of each broker that has not run since the watch began."""
+        """Make a report from the files of each broker that is down and has no valid report."""
         for process in description.processes:
             id = process.state.id
-            has_not_run = id >= 0 and id not in self._reports and process.state.state != "running"
-            if has_not_run and self._image is not None:
+            needs_report = id >= 0 and (id not in self._reports or id in self._lost_power)
+            if needs_report and process.state.state != "running" and self._image is not None:
                 from kcluster.observe.files.stored_replicas import read_replicas  # noqa: PLC0415 - rarely needed
 
                 replicas = read_replicas(Path(process.data_dir), id, self._image)
                 self._reports[id] = BrokerReport(replicas, is_current=False)
+                self._lost_power.discard(id)
 
     def _is_supervisor_gone(self, now_s: float) -> bool:
         """Whether the supervisor has ended or is stopped.

@@ -241,7 +241,9 @@ def _reads_any_topic(group: Group, topics: Iterable[str]) -> bool:
 def _group_line(group: Group) -> Line:
     idle = count_idle_members(group)
     without = f", {idle} without a partition" if idle else ""
+    lag = lag_of(group)
+    lag_text = "not known" if lag is None else f"{lag:,}"
     return (
         (f" group {clean(group.group)}: ", "label"),
-        (f"{pluralize(len(group.members), 'member')}{without}, lag {lag_of(group):,}", ""),
+        (f"{pluralize(len(group.members), 'member')}{without}, lag {lag_text}", ""),
     )

@@ -21,6 +21,7 @@ from typing import Final, get_args
 import msgspec
 
 from kcluster.basics.partitions import NO_LEADER
+from kcluster.client_core.group_lag import group_lag
 from kcluster.client_core.results import Group
 from kcluster.core import traces
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
@@ -261,25 +262,18 @@ class GroupCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         if group is None:
             return False
         lag = lag_of(group)
-        if (self.lag_at_least, self.lag_at_most) != (None, None) and not _is_lag_known(group):
-            return False
         return (
             self.members in (None, len(group.members))
             and self.idle in (None, count_idle_members(group))
-            and (self.lag_at_least is None or lag >= self.lag_at_least)
-            and (self.lag_at_most is None or lag <= self.lag_at_most)
+            and (self.lag_at_least is None or (lag is not None and lag >= self.lag_at_least))
+            and (self.lag_at_most is None or (lag is not None and lag <= self.lag_at_most))
         )
 
 
-def _is_lag_known(group: Group) -> bool:
-    """Whether the group has committed offsets, and each partition with an offset or with records
-    has a lag. A partition has no lag while it lacks a committed offset or a leader."""
-    lags = [part.lag for part in group.partitions if part.committed is not None or part.log_end]
-    return bool(lags) and None not in lags
-
-
-def lag_of(group: Group) -> int:
-    return sum(part.lag or 0 for part in group.partitions)
+def lag_of(group: Group) -> int | None:
+    """Return the lag of the group, or None unless it is complete."""
+    lag = group_lag(group.partitions)
+    return lag.total if lag.is_complete else None
 
 
 def count_idle_members(group: Group) -> int:
