@@ -12,11 +12,9 @@ from kcluster.basics.wording import join_with_and, printable
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.observe.diagnosis.availability import (
     describe_availability,
-    find_effects,
     partition_names,
 )
 from kcluster.observe.diagnosis.problems import (
-    Kind,
     Problem,
     diagnose,
     steps_for_processes,
@@ -33,26 +31,6 @@ def describe_problem(problem: Problem) -> str:
     """Return what is wrong, and what it waits for."""
     waiting = f", waiting for {problem.waits_for}" if problem.waits_for else ""
     return printable(problem.text + waiting)
-
-
-def summarize_problems(snapshot: ClusterSnapshot, problems: Sequence[Problem]) -> list[str]:
-    """Return short texts for a place where the last ones may not fit: first the processes and the
-    faults, and then what follows from them for logs, partitions and clients."""
-    causes_first = sorted(problems, key=lambda p: p.kind not in (Kind.PROCESS, Kind.FAULT))
-    texts = [
-        describe_problem(problem)
-        if problem.kind is Kind.NO_LEADER or not problem.steps
-        else problem.text
-        for problem in causes_first
-        if problem.kind is not Kind.UNDER_REPLICATED
-    ]
-    if not snapshot.is_healthy:
-        for effect, partitions in find_effects(snapshot).items():
-            if led := [partition for partition in partitions if not partition.is_offline]:
-                texts.append(f"{effect.what}: {partition_names(led, most=1)}")
-    if count := sum(partition.is_under_replicated for partition in snapshot.partitions):
-        texts.append(f"{count} under-replicated")
-    return list(map(printable, texts))
 
 
 def describe_step(step: Step) -> str:

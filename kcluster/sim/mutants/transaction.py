@@ -264,7 +264,7 @@ TRANSACTION_MUTANTS = index_by_name(
     ),
     _transaction_mutant(
         "refuses-a-repeated-marker",
-        "a leader refuses a marker that it has already written, so the coordinator tries for ever",
+        "a leader refuses a marker that it has already written",
         "TXN-7",
         ("KAFKA-19999",),
         wrap(ProducerStates, "check_marker", _refuses_a_repeated_marker),

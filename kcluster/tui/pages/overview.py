@@ -241,7 +241,7 @@ class Overview(Page):
 
     def watched_partitions(self) -> list[tuple[str, int]]:
         rows = shown_rows(self.partitions, self._heights.partitions)
-        of_groups = [tp for group in self._shown_groups for tp in group.history.committed]
+        of_groups = [tp for group in self._shown_groups for tp in group.history.partitions]
         return [*(row.tp for row in rows if isinstance(row, PartitionStatus)), *of_groups]
 
     # --- loads of other terminals ---------------------------------------------------------

@@ -11,10 +11,10 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.wording import printable
 from kcluster.errors import KclusterError
 from kcluster.observe.build_status import request_snapshot
-from kcluster.observe.diagnosis.problems import ENDED, diagnose, way_back
-from kcluster.observe.diagnosis.texts import summarize_problems
+from kcluster.observe.diagnosis.problems import ENDED, Kind, diagnose, way_back
 from kcluster.processes.worker import Interrupts
 from kcluster.supervisor_client.cleanup import clean_up_logs
 from kcluster.supervisor_client.control import BusClient
@@ -95,7 +95,8 @@ def _give_up_on_repair(load: CheckedLoad, cluster: str) -> list[int]:
         noun = "broker" if len(down) == 1 else "brokers"
         load.notes.append(f"{noun} {', '.join(map(str, down))} stayed down")
     else:
-        load.notes.append(summarize_problems(snapshot, problems)[0])
+        causes = (problem for problem in problems if problem.kind in (Kind.PROCESS, Kind.FAULT))
+        load.notes.append(printable(next(causes, problems[0]).text))
     return down
 
 
