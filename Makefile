@@ -156,9 +156,11 @@ test-previous: $(TEST_READY)
 	KCLUSTER_TEST_PREVIOUS=build/previous $(PY) -m pytest -n 3 --maxschedchunk 1 -ra \
 		tests/compat/previous
 
-# Each case has a cluster of its own, and mostly waits.
+# Each case has a cluster of its own, and mostly waits. A case of the figures also has a TUI and
+# steady clients, so fewer of them run at once.
 test-advice: $(TEST_READY)
 	$(PY) -m pytest -n 12 --maxschedchunk 1 tests/live/faults/test_way_back.py
+	$(PY) -m pytest -n 4 --maxschedchunk 1 -ra tests/live/faults/test_figures.py
 
 bench: $(TEST_READY)  ## measure how fast a cluster takes records
 	$(PY) -m kcluster.cli.main bench produce

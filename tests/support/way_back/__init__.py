@@ -4,4 +4,5 @@ cases    the kinds of faults, and their pairs and sequences
 status   reads the text of `kcluster status`
 clients  writes and reads with confluent-kafka, and finds lost records
 run      takes a cluster through one case
+figures  a second sweep, which compares the figures of `status` and the TUI with outside witnesses
 """

@@ -50,7 +50,7 @@ class Clients:
     def __init__(self, bootstrap: str) -> None:
         logger = logging.getLogger("librdkafka")
         logger.disabled = True
-        self._config = {
+        self.config = {
             "bootstrap.servers": bootstrap,
             "logger": logger,
             # A client then does not wait for the one bootstrap broker that it has drawn.
@@ -62,7 +62,7 @@ class Clients:
         self._lasting_producer = self._producer(is_idempotent=True)
 
     def close(self) -> None:
-        _close_producer(self._lasting_producer)
+        close_producer(self._lasting_producer)
         del self._lasting_producer
 
     def write_without_waiting(self) -> None:
@@ -98,7 +98,7 @@ class Clients:
                         self._write(producers[0], request.partition, succeeded)
                 yield poll
             finally:
-                _close_producer(producers.pop())
+                close_producer(producers.pop())
 
     def lost_records(self, topics: list[str]) -> list[Record]:
         """Return the acknowledged records of these topics that are not at their offsets."""
@@ -118,11 +118,11 @@ class Clients:
         return [record for record in expected if record not in stored]
 
     def _producer(self, *, is_idempotent: bool) -> Producer:
-        return Producer(self._config | {"acks": "all", "enable.idempotence": is_idempotent})
+        return Producer(self.config | {"acks": "all", "enable.idempotence": is_idempotent})
 
     def _consumer(self, names: Iterable[str]) -> Consumer:
         config = {"group.id": "unused", "enable.auto.commit": False, "enable.partition.eof": True}
-        consumer = Consumer(self._config | config | {"fetch.wait.max.ms": 100})
+        consumer = Consumer(self.config | config | {"fetch.wait.max.ms": 100})
         consumer.assign([TopicPartition(*PARTITIONS[name], OFFSET_BEGINNING) for name in names])
         return consumer
 
@@ -139,7 +139,7 @@ class Clients:
         producer.produce(topic, value, partition=index, on_delivery=on_delivery)
 
 
-def _close_producer(producer: Producer) -> None:
+def close_producer(producer: Producer) -> None:
     """Give up the records under way. The producer ends with its last reference."""
     producer.purge()
     with contextlib.suppress(KafkaException, SystemError):

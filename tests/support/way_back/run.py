@@ -30,7 +30,7 @@ POLL_S = 0.5
 
 
 def run_case(case: Case) -> None:
-    with _new_cluster() as cluster:
+    with new_cluster() as cluster:
         for _ in range(2):  # A power failure does not take the first record of a log.
             cluster.compare_with_clients()
         for fault in case.faults:
@@ -61,31 +61,32 @@ def run_case(case: Case) -> None:
 
 
 @contextlib.contextmanager
-def _new_cluster() -> Iterator[_Cluster]:
+def new_cluster(*options: str) -> Iterator[SweptCluster]:
     """Start a cluster that ends with its standard input, and so at the latest with this process."""
     up = ["up", "--attached", "-X", "min.insync.replicas=2", "-X", "offsets.topic.num.partitions=1"]
     up += [f"--topic={topic}:3:{replicas}" for topic, replicas in TOPICS.items()]
+    up += options
     pipe = subprocess.PIPE
     with subprocess.Popen([*commands.program(), *up], stdin=pipe, stdout=pipe) as process:
         started = json.loads(process.stdout.readline())
         with contextlib.closing(Clients(started["bootstrap"])) as clients:
-            yield _Cluster(started["name"], clients)
+            yield SweptCluster(started["name"], clients)
 
 
-class _Cluster:
+class SweptCluster:
     def __init__(self, name: str, clients: Clients) -> None:
         self.clients = clients
-        self._name = name
+        self.name = name
         self._begun_s = time.monotonic()
 
-    def _run(self, *words: str) -> subprocess.CompletedProcess[str]:
+    def run(self, *words: str) -> subprocess.CompletedProcess[str]:
         print(f"--- {time.monotonic() - self._begun_s:.1f} s: kcluster", *words)
         result = commands.kcluster(*words)
         print(result.stdout.partition("\n\n")[0], result.stderr, sep="\n")
         return result
 
     def status(self) -> Status:
-        result = self._run("status", "-o", "wide", "-c", self._name)
+        result = self.run("status", "-o", "wide", "-c", self.name)
         assert result.returncode in (0, EXIT_UNHEALTHY), result.stderr
         return Status(result.stdout, result.returncode)
 
@@ -94,7 +95,7 @@ class _Cluster:
     def apply(self, fault: Fault, *, may_be_refused: bool) -> None:
         """Apply a fault while records are under way. After other faults, it may be impossible."""
         self.clients.write_without_waiting()
-        result = self._run(*fault.words, "-c", self._name)
+        result = self.run(*fault.words, "-c", self.name)
         is_refused = may_be_refused and "\ntry: " in result.stderr
         assert result.returncode == 0 or is_refused, result.stderr
         assert "in time" not in result.stderr, "the command has waited for what cannot come"
@@ -112,7 +113,7 @@ class _Cluster:
         directory = Path(self.status().directory_of(process))
         moved = directory.rename(directory.with_name(f"moved-{directory.name}"))
         directory.touch()
-        assert self._run(*Fault("start", process).words, "-c", self._name).returncode != 0
+        assert self.run(*Fault("start", process).words, "-c", self.name).returncode != 0
         yield
         directory.unlink()
         moved.rename(directory)
@@ -120,7 +121,7 @@ class _Cluster:
     # --- mending --------------------------------------------------------------------------
 
     def take_step(self, step: str) -> None:
-        result = self._run(*arguments_of(step))
+        result = self.run(*arguments_of(step))
         assert result.returncode == 0, f"{step}: {result.stderr}"
 
     def follow_steps(self) -> list[str]:
