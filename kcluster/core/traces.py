@@ -57,10 +57,10 @@ class WarningKind:
     REPLICA_SET_ASIDE: Final = "replica set aside"
     RECORDS_REFUSED: Final = "records refused"
     """A follower has refused damaged records from its leader."""
+    # The text of this warning begins with the partition and a colon, which the supervisor reads.
     COMMITTED_TRUNCATED: Final = "committed records truncated"
     """A follower has lost committed records that its leader lacked, after an unclean or lossy
-    election. An earlier warning that it has kept them no longer holds. The text begins with the
-    partition and a colon, which the supervisor relies on."""
+    election. An earlier warning that it has kept them no longer holds."""
     COMMITTED_KEPT: Final = "committed records kept"
     """A follower has refused to truncate committed records that its leader lacked."""
     OLD_FILES: Final = "old files"
