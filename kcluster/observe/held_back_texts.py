@@ -32,7 +32,7 @@ def held_back_text(held_back: HeldBack, where: str, now_ms: int) -> str:
     seconds = max(0, now_ms - held_back.since_ms) // 1000
     owner = f"transactional id {held_back.transactional_id}"
     if held_back.transactional_id is None:
-        owner = f"producer {held_back.producer_id}, whose transactional id is not known"
+        owner = f"producer {held_back.producer_id}, whose transaction may be hanging"
     return f"the last stable offset of {where} has stood still for {seconds} s, because of {owner}"
 
 

@@ -147,7 +147,7 @@ class ClusterWatch(ZmqClient):
         events = self._events
         self._events = []
         assert self._description is not None
-        self._lost_power.update(event.process for event in events if event.event == "PowerLost")
+        self._lost_power.update(event.broker for event in events if event.event == "PowerLost")
         self._read_files_of_down_brokers(self._description)
         snapshot = build_snapshot(self._description, self._image, self._reports, self._partitions)
         return ClusterUpdate(snapshot, events)

@@ -250,3 +250,8 @@ def test_an_explained_stall_is_reported_and_leaves_the_health_to_its_cause(chang
 @pytest.mark.parametrize(("adding", "expected"), [([], ["reassign --throttle none"]), ([3], [])])
 def test_a_throttle_gets_a_step_unless_it_only_slows_down_a_reassignment(adding, expected):
     assert steps(cluster(isr=[1, 2], throttled=[3], adding=adding)) == expected
+
+
+def test_a_reassignment_is_a_problem_while_writes_wait_for_its_replicas() -> None:
+    snapshot = cluster(isr=[1], adding=[2, 3], throttled=[2, 3], min_isr=2)
+    assert (snapshot.health, steps(snapshot)) == ("degraded", ["reassign --throttle none"])

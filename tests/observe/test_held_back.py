@@ -80,7 +80,7 @@ def test_a_transaction_without_a_coordinator_is_named_when_it_is_old() -> None:
     assert held_back_texts(young) == []
     old = snapshot({1: OldestTransaction(5, OTHER, now_ms - UNREPORTED_MS)})
     [text] = held_back_texts(old)
-    assert "producer 7, whose transactional id is not known" in text
+    assert "producer 7, whose transaction may be hanging" in text
     assert text.endswith(": kcluster transaction describe orders-1")
 
 

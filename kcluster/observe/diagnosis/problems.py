@@ -102,6 +102,15 @@ def _broker_names(ids: Collection[int]) -> str:
     return f"{'broker' if len(ids) == 1 else 'brokers'} {join_with_and(sorted(ids))}"
 
 
+def _missing_from_isr(partition: PartitionStatus) -> set[int]:
+    """Return the brokers that the ISR lacks. Those that a reassignment is still adding count only
+    if writes are refused without them."""
+    if len(partition.isr) >= len(partition.replicas):
+        return set()
+    outside = {replica.broker for replica in partition.replicas}.difference(partition.isr)
+    return outside if partition.is_below_min_isr else outside.difference(partition.adding)
+
+
 class _Diagnosis:
     def __init__(self, snapshot: ClusterSnapshot) -> None:
         self._snapshot = snapshot
@@ -134,7 +143,6 @@ class _Diagnosis:
             text = f"{logs}: {partition.tp} on broker {replica.broker}: {replica.problem}"
             yield Problem(Kind.FAILED_LOGS, text, steps=self.steps_for(self._with_failed_logs))
         yield from self._replication()
-        yield from self._throttles()
         if self._is_local:
             yield from self._surroundings()
 
@@ -309,35 +317,20 @@ class _Diagnosis:
         return not gone.isdisjoint(partition.last_known_elr)
 
     def _replication(self) -> Iterator[Problem]:
-        under_replicated = [p for p in self._snapshot.partitions if p.is_under_replicated]
-        if not under_replicated:
+        lacking = [(p, ids) for p in self._snapshot.partitions if (ids := _missing_from_isr(p))]
+        if not lacking:
             return
-        outside_isr = {
-            replica.broker
-            for partition in under_replicated
-            for replica in partition.replicas
-            if replica.broker not in partition.isr
-        }
-        partitions = pluralize(len(under_replicated), "partition")
+        missing = {id for _, ids in lacking for id in ids}
+        partitions = pluralize(len(lacking), "partition")
         yield Problem(
             kind=Kind.UNDER_REPLICATED,
             text=f"{partitions} with fewer in-sync replicas than assigned",
-            waits_for=f"{_broker_names(outside_isr)} to catch up",
-            steps=self.steps_for(outside_isr),
+            waits_for=f"{_broker_names(missing)} to catch up",
+            steps=self.steps_for(missing),
         )
-
-    def _throttles(self) -> Iterator[Problem]:
-        """Yield the throttle unless it only slows down a reassignment, which is its purpose."""
-        ids = {
-            id
-            for partition in self._snapshot.partitions
-            for id in partition.throttled
-            if id not in (*partition.adding, *partition.isr)
-        }
-        if ids:
-            text = f"a replication throttle holds back {_broker_names(ids)}"
-            steps = [*self.steps_for(ids), Step(Action.UNTHROTTLE)]
-            yield Problem(Kind.THROTTLE, text, steps=steps)
+        if throttled := {id for p, ids in lacking for id in p.throttled if id in ids}:
+            text = f"a replication throttle holds back {_broker_names(throttled)}"
+            yield Problem(Kind.THROTTLE, text, steps=[Step(Action.UNTHROTTLE)])
 
     def find_stalls(self, causes: Sequence[Problem]) -> Iterator[Problem]:
         """Yield the high watermarks that stand still. `causes` are all other problems."""

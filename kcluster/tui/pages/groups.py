@@ -169,7 +169,9 @@ class Groups(GroupPageBase[WatchedGroup]):
         is_empty = group.described is not None and not group.members
         text.add(right(group_rows.format_rate(0.0 if is_empty else history.read_per_s), RATE))
         outlook = group.catch_up_estimate()
-        text.add("  " + left(outlook.brief, OUTLOOK - 2), outlook.style)
+        room = OUTLOOK - 2
+        brief = outlook.brief if len(outlook.brief) <= room else outlook.brief.removeprefix("in ")
+        text.add("  " + left(brief, room), outlook.style)
         if reason:
             text.add("  " + explain_lag(group, self.watch), "dim")
         return text.line()

@@ -48,7 +48,7 @@ PHRASES = {
         r"^\S+ {health} brokers {running_brokers}/{brokers}",
         "{broker} {state} up {uptime}",
         "the last stable offset of {held_back} has stood still for {transaction_age}",
-        "because of producer {producer}, whose transactional id is not known",
+        "because of producer {producer}, whose transaction may be hanging",
         "because of transactional id {transaction}",
         *DIAGNOSIS,
     ],
@@ -110,7 +110,7 @@ PHRASES = {
         "^consumer groups {groups}",
         r"^GROUP STATE MEMBERS LAG LAST \d MIN SCALE READS/s CATCHES UP WHY$",
         rf"^{{group}} {{group_state}} {{members}} {LAG} \S+ {{reads}}"
-        "(?: in {catch_up_time}| {outlook})?",
+        "(?: (?:in )?{catch_up_time}| {outlook})?",
         *REASONS,
     ],
     "group": [

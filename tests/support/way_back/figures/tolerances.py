@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 UNITS = {"k": 1_000, "K": 1024, "M": 1024**2, "ms": 0.001, "m": 60, "min": 60}
-AMOUNT = r"\d+(?:,\d{3})*(?:\.\d)?(?:[kKMBsm]| s| min)?(?: \d+(?: s|…))?"
+AMOUNT = r"\d+(?:,\d{3})*(?:\.\d)?(?:[kKMBsm]| s| min)?(?: \d+ s)?"
 NOT_KNOWN = ("-", "?", "not known", "no leader")
 """These texts stand in the place of a figure that is not known."""
 
