@@ -37,8 +37,8 @@ LIST_OTHER_DIRECTORIES = {
     "kcluster/supervisor_client/saved_clusters.py",
     "kcluster/tools/chaos/scenarios/scenario.py",
     "kcluster/tools/learn/lesson_files.py",
-    "kcluster/tools/trials/history_file.py",
-    "kcluster/tools/trials/program_instance.py",
+    "kcluster/tools/trials/printing/history_file.py",
+    "kcluster/tools/trials/runs/program_instance.py",
     "kcluster/world/disk.py",
     "kcluster/world/process_table.py",
 }

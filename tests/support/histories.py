@@ -28,11 +28,11 @@ from kcluster.tools.trials.checker.run_comparison import (
 from kcluster.tools.trials.checker.scenarios import SCENARIOS, Trial
 from kcluster.tools.trials.checker.tables import Table, is_in_database, is_table
 from kcluster.tools.trials.checker.waiting import Pace, Progress
-from kcluster.tools.trials.finishing import finish_run
 from kcluster.tools.trials.printing.progress_log import ProgressLog
-from kcluster.tools.trials.reference_runs import portions_for
 from kcluster.tools.trials.report import TrialReport
-from kcluster.tools.trials.trial_planning import InputPhases
+from kcluster.tools.trials.runs.finishing import finish_run
+from kcluster.tools.trials.runs.reference_runs import portions_for
+from kcluster.tools.trials.scheduling.trial_planning import InputPhases
 
 COUNT = 20
 TIMEOUT_S = 75

@@ -13,7 +13,7 @@ import pytest
 from msgspec.structs import replace
 
 from kcluster.cli import main
-from kcluster.tools.trials import dependencies, engine, sweeps, trial_runner
+from kcluster.tools.trials import engine
 from kcluster.tools.trials.checker.fault_points import FaultPoint, Target
 from kcluster.tools.trials.checker.history import CommitExtent, Committed, Histories, History
 from kcluster.tools.trials.checker.options import Line
@@ -21,10 +21,12 @@ from kcluster.tools.trials.checker.results import ResultRecord, Results
 from kcluster.tools.trials.checker.run_comparison import find_reference
 from kcluster.tools.trials.plan import TrialPlan
 from kcluster.tools.trials.printing.progress_log import ProgressLog
+from kcluster.tools.trials.proxies import dependencies
+from kcluster.tools.trials.runs.shared_setup import SharedSetup
 from kcluster.tools.trials.scenario_steps.context import Patience
-from kcluster.tools.trials.shared_setup import SharedSetup
-from kcluster.tools.trials.tracing import Trace, TracedRecord
-from kcluster.tools.trials.trial_planning import InputPhases
+from kcluster.tools.trials.scheduling import sweeps, trial_runner
+from kcluster.tools.trials.scheduling.tracing import Trace, TracedRecord
+from kcluster.tools.trials.scheduling.trial_planning import InputPhases
 from kcluster.wire.bus.monitoring import RefusedRequest
 from tests.support import histories
 from tests.support.histories import COUNT, LIBRDKAFKA, At, finishes, forever

@@ -32,20 +32,20 @@ from kcluster.cluster.spec import ClusterSpec, parse_topic_option
 from kcluster.errors import CheckFailed, InvalidInput, NotFound, TimedOut, Unhealthy
 from kcluster.observe.files.record_file import file_format_warning
 from kcluster.processes.datadir.workdir import Workdir
-from kcluster.tools.trials import dependencies
 from kcluster.tools.trials.checker import verdict
 from kcluster.tools.trials.checker.history import Histories, History, Problem
 from kcluster.tools.trials.checker.profile import initial_pace, learn_profile
 from kcluster.tools.trials.checker.scenarios import NAMES, SCENARIOS
-from kcluster.tools.trials.history_file import save_histories
 from kcluster.tools.trials.plan import TrialPlan, read_input_file
 from kcluster.tools.trials.printing import report_formats, report_text
+from kcluster.tools.trials.printing.history_file import save_histories
 from kcluster.tools.trials.printing.progress_log import ProgressLog, describe_estimate
-from kcluster.tools.trials.reference_runs import is_batch_job, run_reference
+from kcluster.tools.trials.proxies import dependencies
 from kcluster.tools.trials.report import Report
-from kcluster.tools.trials.run import ProgramExited
-from kcluster.tools.trials.shared_setup import SharedSetup
-from kcluster.tools.trials.trial_runner import TrialRunner, run_in_parallel
+from kcluster.tools.trials.runs.reference_runs import is_batch_job, run_reference
+from kcluster.tools.trials.runs.run import ProgramExited
+from kcluster.tools.trials.runs.shared_setup import SharedSetup
+from kcluster.tools.trials.scheduling.trial_runner import TrialRunner, run_in_parallel
 from kcluster.world import platform
 
 CLUSTER_BYTES: Final = 150 << 20

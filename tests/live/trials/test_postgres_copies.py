@@ -21,9 +21,9 @@ import pytest
 from kcluster.basics import interpreter
 from kcluster.errors import InvalidInput, Unhealthy
 from kcluster.tools.trials import engine
-from kcluster.tools.trials.dependencies import DependencyRelays, open_databases
 from kcluster.tools.trials.postgres import ownership, source_checks
-from kcluster.tools.trials.shared_setup import SharedSetup
+from kcluster.tools.trials.proxies.dependencies import DependencyRelays, open_databases
+from kcluster.tools.trials.runs.shared_setup import SharedSetup
 from tests.support.live.servers import PASSWORD, free_port, installed, postgres_server
 from tests.support.trials import setup_of
 from tests.support.waiting import wait_until
@@ -39,7 +39,8 @@ HBA = """
 """
 HOLDING = """
 import sys
-from kcluster.tools.trials import dependencies, plan
+from kcluster.tools.trials.proxies import dependencies
+from kcluster.tools.trials import plan
 plan = plan.TrialPlan(program=["app"], inputs={}, postgres=["DATABASE_URL"])
 services = dependencies.parse_dependencies(plan)
 with dependencies.open_databases(services, print), services[0].copier.copy_for_run():

@@ -16,8 +16,8 @@ from psycopg.pq import TransactionStatus
 from kcluster.tools.trials.checker.fault_points import FaultPoint, Target, TargetKind
 from kcluster.tools.trials.dependency_addresses import parse_address
 from kcluster.tools.trials.postgres.redirect import DatabaseRedirect
-from kcluster.tools.trials.relay import RelayFailure, TcpRelay
-from kcluster.tools.trials.request_selector import RequestSelector
+from kcluster.tools.trials.proxies.relay import RelayFailure, TcpRelay
+from kcluster.tools.trials.proxies.request_selector import RequestSelector
 from kcluster.tools.trials.request_shapes.postgres_statements import read_statement
 from tests.support.live.servers import installed
 from tests.support.waiting import wait_until

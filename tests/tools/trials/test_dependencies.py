@@ -13,7 +13,7 @@ from kcluster.errors import InvalidInput
 from kcluster.tools.trials import engine
 from kcluster.tools.trials.checker import causes
 from kcluster.tools.trials.checker.fault_points import REGISTRY, Target, TargetKind
-from kcluster.tools.trials.dependencies import DependencyRelays, unreplaced_variables
+from kcluster.tools.trials.proxies.dependencies import DependencyRelays, unreplaced_variables
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
 from tests.support.trials import COUNT, Scripted, results, setup_of
 

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import pytest
 
 from kcluster.tools.trials.dependency_addresses import AddressError, parse_address
-from kcluster.tools.trials.secret_mask import SecretMask
+from kcluster.tools.trials.printing.secret_mask import SecretMask
 from tests.support.seeds import quick_first
 
 

@@ -10,12 +10,12 @@ import pytest
 
 import kcluster
 from kcluster.errors import Unhealthy, UsageError
-from kcluster.tools.trials import trial_runner
 from kcluster.tools.trials.checker.history import CommitExtent
 from kcluster.tools.trials.checker.results import ResultRecord
 from kcluster.tools.trials.printing import report_text
-from kcluster.tools.trials.run import RunsCancelled
+from kcluster.tools.trials.runs.run import RunsCancelled
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
+from kcluster.tools.trials.scheduling import trial_runner
 from tests.support.histories import At
 from tests.support.trials import COUNT, Scripted, results
 

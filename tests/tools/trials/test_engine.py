@@ -15,7 +15,7 @@ import pytest
 
 import kcluster
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY, CheckFailed, InvalidInput, Unhealthy
-from kcluster.tools.trials import engine, trial_runner
+from kcluster.tools.trials import engine
 from kcluster.tools.trials.checker.history import (
     CommitExtent,
     FaultEnded,
@@ -25,10 +25,11 @@ from kcluster.tools.trials.checker.history import (
 )
 from kcluster.tools.trials.checker.results import FindingKind, ResultRecord
 from kcluster.tools.trials.checker.scenarios import NAMES, SCENARIOS
-from kcluster.tools.trials.run import ProgramExited, RunsCancelled
+from kcluster.tools.trials.runs.run import ProgramExited, RunsCancelled
 from kcluster.tools.trials.scenario_steps import STEPS
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
-from kcluster.tools.trials.trial_runner import run_in_parallel
+from kcluster.tools.trials.scheduling import trial_runner
+from kcluster.tools.trials.scheduling.trial_runner import run_in_parallel
 from tests.support.histories import At, finishes, forever
 from tests.support.trials import COUNT, Scripted, results, setup_of
 from tests.support.waiting import wait_until

@@ -6,8 +6,8 @@ import pytest
 
 from kcluster.errors import InvalidInput
 from kcluster.tools.trials.checker.history import History
-from kcluster.tools.trials.failed_start import Observations, explain_failed_start
 from kcluster.tools.trials.plan import TrialPlan
+from kcluster.tools.trials.runs.failed_start import Observations, explain_failed_start
 
 BOOTSTRAP = "localhost:41001,localhost:41002,localhost:41003"
 CONSUMER = ("Metadata", "JoinGroup", "Fetch")

@@ -13,7 +13,7 @@ import pytest
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.checker.results import ResultRecord
 from kcluster.tools.trials.checker.verdict import judge
-from kcluster.tools.trials.history_file import FILES_MAX, load_histories
+from kcluster.tools.trials.printing.history_file import FILES_MAX, load_histories
 from tests.support.trials import COUNT, Scripted, results
 
 

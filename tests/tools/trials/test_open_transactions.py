@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client_core.results import Transaction
-from kcluster.tools.trials.open_transactions import OpenTransactions
+from kcluster.tools.trials.runs.open_transactions import OpenTransactions
 
 OPEN = Transaction(
     transactional_id="a",

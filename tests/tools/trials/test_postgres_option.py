@@ -15,9 +15,9 @@ import pytest
 
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.tools.trials import engine
-from kcluster.tools.trials.dependencies import make_mask, parse_dependencies
-from kcluster.tools.trials.dependency_options import Dependency
 from kcluster.tools.trials.plan import TrialPlan
+from kcluster.tools.trials.proxies.dependencies import make_mask, parse_dependencies
+from kcluster.tools.trials.proxies.dependency_options import Dependency
 from tests.support.trials import setup_of
 
 SECRET = "s3cret-w0rd"

@@ -15,12 +15,13 @@ import pytest
 
 from kcluster.basics import open_files
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials import dependency_addresses, http_sink
-from kcluster.tools.trials import relay as relay_module
+from kcluster.tools.trials import dependency_addresses
 from kcluster.tools.trials.checker.fault_points import FaultPoint, Target, TargetKind
-from kcluster.tools.trials.http_sink import HttpSink
-from kcluster.tools.trials.relay import RelayFailure, TcpRelay
-from kcluster.tools.trials.request_selector import RequestSelector
+from kcluster.tools.trials.proxies import http_sink
+from kcluster.tools.trials.proxies import relay as relay_module
+from kcluster.tools.trials.proxies.http_sink import HttpSink
+from kcluster.tools.trials.proxies.relay import RelayFailure, TcpRelay
+from kcluster.tools.trials.proxies.request_selector import RequestSelector
 from tests.support.waiting import wait_until
 
 

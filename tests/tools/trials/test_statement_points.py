@@ -7,13 +7,13 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
-from kcluster.tools.trials import tracing, trial_runner
 from kcluster.tools.trials.checker.fault_points import PointFailure, Target, TargetKind
 from kcluster.tools.trials.checker.scenarios import Trial
 from kcluster.tools.trials.request_shapes import RequestShape
 from kcluster.tools.trials.request_shapes.postgres_statements import read_statement
-from kcluster.tools.trials.sweeps import Sweep
-from kcluster.tools.trials.tracing import Trace
+from kcluster.tools.trials.scheduling import tracing, trial_runner
+from kcluster.tools.trials.scheduling.sweeps import Sweep
+from kcluster.tools.trials.scheduling.tracing import Trace
 from tests.support.histories import finishes
 from tests.support.trials import Scripted
 

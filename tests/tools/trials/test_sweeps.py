@@ -6,7 +6,6 @@ import re
 
 import pytest
 
-from kcluster.tools.trials import tracing
 from kcluster.tools.trials.checker import causes
 from kcluster.tools.trials.checker.fault_points import (
     COORDINATORS,
@@ -17,10 +16,11 @@ from kcluster.tools.trials.checker.fault_points import (
 )
 from kcluster.tools.trials.checker.history import CommitExtent, Refusal
 from kcluster.tools.trials.checker.options import InputText
-from kcluster.tools.trials.record_kinds import first_of_other_kinds
-from kcluster.tools.trials.request_selector import RequestSelector
+from kcluster.tools.trials.proxies.request_selector import RequestSelector
 from kcluster.tools.trials.request_shapes import RequestShape
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered, Patience
+from kcluster.tools.trials.scheduling import tracing
+from kcluster.tools.trials.scheduling.record_kinds import first_of_other_kinds
 from tests.support.histories import At, finishes, order
 from tests.support.trials import COUNT, Scripted, results
 

@@ -1,6 +1,6 @@
 """The history of one run of the program: what happened and when, and which results it left.
 
-A history has no judgement. `run.py` records it, and the checker only reads it.
+A history has no judgement. `runs/` records it, and the checker only reads it.
 """
 
 from __future__ import annotations

@@ -8,13 +8,13 @@ import msgspec
 
 from kcluster.basics.extras import missing_extra_error, require_extra
 from kcluster.errors import InvalidInput
-from kcluster.tools.trials.dependency_options import (
-    Dependency,
-    check_address,
-)
 from kcluster.tools.trials.plan import RUN_NUMBER, TrialPlan
 from kcluster.tools.trials.postgres import other_addresses
 from kcluster.tools.trials.postgres.source import SourceDatabase, find_source, is_loopback
+from kcluster.tools.trials.proxies.dependency_options import (
+    Dependency,
+    check_address,
+)
 
 
 def with_copiers(

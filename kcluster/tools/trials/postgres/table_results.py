@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.checker.results import Results
 from kcluster.tools.trials.checker.tables import Table
-from kcluster.tools.trials.result_pool import ResultPool
+from kcluster.tools.trials.runs.result_pool import ResultPool
 
 if TYPE_CHECKING:
     from kcluster.tools.trials.postgres.copies import DatabaseCopy

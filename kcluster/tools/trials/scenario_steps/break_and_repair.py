@@ -18,8 +18,8 @@ from typing import IO, Final
 from kcluster.basics import open_files
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.checker.history import Killed
-from kcluster.tools.trials.program_instance import command_error
-from kcluster.tools.trials.run import ProgramRun
+from kcluster.tools.trials.runs.program_instance import command_error
+from kcluster.tools.trials.runs.run import ProgramRun
 
 _REPAIR_AFTER_LINE: Final = """
 read -r _ && exec /bin/sh -c "$1"

@@ -29,9 +29,9 @@ from kcluster.tools.trials.checker.ledger import build_ledger
 from kcluster.tools.trials.checker.profile import Profile
 from kcluster.tools.trials.checker.scenarios import Trial
 from kcluster.tools.trials.checker.waiting import Status
-from kcluster.tools.trials.finishing import dead_letter_topics
-from kcluster.tools.trials.run import BLOCKED_STATE_S, QUIET_S, ProgramRun
-from kcluster.tools.trials.trial_planning import InputPhases
+from kcluster.tools.trials.runs.finishing import dead_letter_topics
+from kcluster.tools.trials.runs.run import BLOCKED_STATE_S, QUIET_S, ProgramRun
+from kcluster.tools.trials.scheduling.trial_planning import InputPhases
 
 COMMITS: Final = ("OffsetCommit", "TxnOffsetCommit")
 ACKNOWLEDGEMENTS: Final = ("ShareAcknowledge", "ShareFetch")

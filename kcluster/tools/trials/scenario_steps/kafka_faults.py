@@ -11,8 +11,8 @@ from kcluster.basics.wording import pluralize
 from kcluster.client_core.partitioner import partition_of_key
 from kcluster.observe.files.jsonl import InputRecord
 from kcluster.tools.trials.checker.history import CommitExtent, FaultBegan, InputAborted
-from kcluster.tools.trials.feeders import Item, TopicFeeder
-from kcluster.tools.trials.run import QUIET_S, never
+from kcluster.tools.trials.runs.feeders import Item, TopicFeeder
+from kcluster.tools.trials.runs.run import QUIET_S, never
 from kcluster.tools.trials.scenario_steps.context import (
     COMMITS,
     UNTIL_HEALED_S,
@@ -22,7 +22,7 @@ from kcluster.tools.trials.scenario_steps.context import (
     inject_faults,
 )
 from kcluster.tools.trials.scenario_steps.targets import Failure, RelayTarget
-from kcluster.tools.trials.trial_planning import TrialNotApplicable
+from kcluster.tools.trials.scheduling.trial_planning import TrialNotApplicable
 
 OVERTAKE_S: Final = 2
 OVERTAKE_PORTIONS: Final = 12

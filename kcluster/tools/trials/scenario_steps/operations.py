@@ -9,13 +9,13 @@ from typing import Final
 from kcluster.basics.partitions import TopicPartition
 from kcluster.errors import ApiError
 from kcluster.tools.trials.checker.history import CommitExtent
-from kcluster.tools.trials.run import ProgramRun, never
+from kcluster.tools.trials.runs.run import ProgramRun, never
 from kcluster.tools.trials.scenario_steps.context import (
     UNTIL_HEALED_S,
     FaultNotTriggered,
     TrialContext,
 )
-from kcluster.tools.trials.trial_planning import TrialNotApplicable
+from kcluster.tools.trials.scheduling.trial_planning import TrialNotApplicable
 
 OUTAGE_S: Final = 10
 

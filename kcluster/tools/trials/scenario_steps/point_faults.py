@@ -9,9 +9,9 @@ from typing import Any, Final
 from kcluster.tools.trials.checker.fault_points import COORDINATORS, PointFailure, PointFault
 from kcluster.tools.trials.checker.history import FaultBegan, FaultEnded
 from kcluster.tools.trials.checker.run_comparison import RunComparison
-from kcluster.tools.trials.finishing import read_dead_letters
-from kcluster.tools.trials.relay import RelayFailure
-from kcluster.tools.trials.request_selector import RequestSelector
+from kcluster.tools.trials.proxies.relay import RelayFailure
+from kcluster.tools.trials.proxies.request_selector import RequestSelector
+from kcluster.tools.trials.runs.finishing import read_dead_letters
 from kcluster.tools.trials.scenario_steps.context import (
     Patience,
     TrialContext,

@@ -13,8 +13,8 @@ from kcluster.cluster.faults import InjectedFault
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.checker.fault_points import REGISTRY, TargetKind
 from kcluster.tools.trials.checker.results import Results
-from kcluster.tools.trials.relay import RelayFailure
-from kcluster.tools.trials.run import BLOCKED_STATE_S
+from kcluster.tools.trials.proxies.relay import RelayFailure
+from kcluster.tools.trials.runs.run import BLOCKED_STATE_S
 from kcluster.tools.trials.scenario_steps.break_and_repair import break_then_repair
 from kcluster.tools.trials.scenario_steps.context import (
     UNTIL_HEALED_S,

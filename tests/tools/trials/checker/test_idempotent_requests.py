@@ -12,7 +12,7 @@ from kcluster.tools.trials.checker.comparison import compare_results
 from kcluster.tools.trials.checker.evidence import Evidence
 from kcluster.tools.trials.checker.expected_output import infer_expected_output
 from kcluster.tools.trials.checker.results import Results
-from kcluster.tools.trials.http_sink import HttpSink
+from kcluster.tools.trials.proxies.http_sink import HttpSink
 from tests.support.histories import COUNT, Program, finishes, summary
 
 OTHERS = [f"PUT /other/{number} {number}" for number in range(COUNT)]

@@ -8,7 +8,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kcluster.tools.trials import result_pool
 from kcluster.tools.trials.checker import repetition
 from kcluster.tools.trials.checker.batches import Batching, possible_batchings
 from kcluster.tools.trials.checker.expected_output import ExpectedOutput
@@ -17,7 +16,8 @@ from kcluster.tools.trials.checker.results import (
     ResultRecord,
     first_difference,
 )
-from kcluster.tools.trials.result_pool import ResultPool
+from kcluster.tools.trials.runs import result_pool
+from kcluster.tools.trials.runs.result_pool import ResultPool
 from tests.support.histories import COUNT, Program, finishes, order
 
 

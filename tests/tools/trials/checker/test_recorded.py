@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from kcluster.tools.trials.checker.results import FindingKind
 from kcluster.tools.trials.checker.verdict import judge
-from kcluster.tools.trials.history_file import load_histories
+from kcluster.tools.trials.printing.history_file import load_histories
 
 
 def recorded(service):

@@ -16,8 +16,8 @@ from kcluster.tools.trials.checker.scenarios import Trial
 from kcluster.tools.trials.plan import TrialPlan
 from kcluster.tools.trials.scenario_steps.context import REFUSE_FOR_S, SHORT_FAILURE_S
 from kcluster.tools.trials.scenario_steps.operations import OUTAGE_S
-from kcluster.tools.trials.sweeps import Sweep
-from kcluster.tools.trials.tracing import Trace
+from kcluster.tools.trials.scheduling.sweeps import Sweep
+from kcluster.tools.trials.scheduling.tracing import Trace
 
 MOST_REVEALING: Final = ("hold-one", "refuse")
 """These scenarios find the two common bugs: a commit that is too early, and an ignored error."""

@@ -17,7 +17,7 @@ import msgspec
 
 from kcluster.supervisor_client.directories import data_home
 from kcluster.tools.trials.checker.history import Histories
-from kcluster.tools.trials.secret_mask import SecretMask
+from kcluster.tools.trials.printing.secret_mask import SecretMask
 
 FILES_MAX: Final = 10
 """Older files are deleted."""

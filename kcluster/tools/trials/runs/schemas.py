@@ -14,8 +14,8 @@ from kcluster.tools.trials.checker.results import ResultRecord, decode_text
 if TYPE_CHECKING:
     from kcluster.client import ConsumerRecord
     from kcluster.cluster import Cluster
-    from kcluster.tools.trials.feeders import Item
     from kcluster.tools.trials.plan import InputFile
+    from kcluster.tools.trials.runs.feeders import Item
 
 
 class SchemaCodec:

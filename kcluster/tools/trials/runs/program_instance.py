@@ -19,7 +19,7 @@ from typing import IO, Final
 
 from kcluster.errors import Unhealthy
 from kcluster.processes.user_programs import ProgramRunner, shell_exit_code
-from kcluster.tools.trials.secret_mask import SecretMask
+from kcluster.tools.trials.printing.secret_mask import SecretMask
 
 OUTPUT_BYTES: Final = 4_000
 OUTPUT_LINES: Final = 8

@@ -25,18 +25,18 @@ from kcluster.tools.trials.dependency_addresses import (
     LOCAL_HOSTS,
     AddressError,
 )
-from kcluster.tools.trials.dependency_options import (
+from kcluster.tools.trials.plan import RUN_NUMBER, TrialPlan
+from kcluster.tools.trials.postgres.option import with_copiers
+from kcluster.tools.trials.postgres.redirect import DatabaseRedirect
+from kcluster.tools.trials.printing.secret_mask import SecretMask, find_secrets
+from kcluster.tools.trials.proxies.dependency_options import (
     Dependency,
     check_address,
     parse_option,
     with_variables,
 )
-from kcluster.tools.trials.http_sink import HttpSink
-from kcluster.tools.trials.plan import RUN_NUMBER, TrialPlan
-from kcluster.tools.trials.postgres.option import with_copiers
-from kcluster.tools.trials.postgres.redirect import DatabaseRedirect
-from kcluster.tools.trials.relay import TcpRelay
-from kcluster.tools.trials.secret_mask import SecretMask, find_secrets
+from kcluster.tools.trials.proxies.http_sink import HttpSink
+from kcluster.tools.trials.proxies.relay import TcpRelay
 
 if TYPE_CHECKING:
     from kcluster.tools.trials.postgres.copies import DatabaseCopier, DatabaseCopy

@@ -34,16 +34,21 @@ from kcluster.tools.trials.checker.run_comparison import (
 from kcluster.tools.trials.checker.scenarios import Trial
 from kcluster.tools.trials.printing import report_formats
 from kcluster.tools.trials.printing.progress_log import total_s
-from kcluster.tools.trials.reference_runs import ask_program, run_reference
 from kcluster.tools.trials.report import TrialReport
-from kcluster.tools.trials.run import POLL_S, ProgramExited, RunsCancelled, never, run_title
+from kcluster.tools.trials.runs.reference_runs import ask_program, run_reference
+from kcluster.tools.trials.runs.run import POLL_S, ProgramExited, RunsCancelled, never, run_title
+from kcluster.tools.trials.runs.shared_setup import SharedSetup
 from kcluster.tools.trials.scenario_steps import run_scenario
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
-from kcluster.tools.trials.schedule import Task, estimate_points_s, estimate_trial_s, in_order
-from kcluster.tools.trials.shared_setup import SharedSetup
-from kcluster.tools.trials.sweeps import Sweep, SweepRunner, sweeps_of
-from kcluster.tools.trials.tracing import Trace, describe_gaps, trace_requests
-from kcluster.tools.trials.trial_planning import (
+from kcluster.tools.trials.scheduling.schedule import (
+    Task,
+    estimate_points_s,
+    estimate_trial_s,
+    in_order,
+)
+from kcluster.tools.trials.scheduling.sweeps import Sweep, SweepRunner, sweeps_of
+from kcluster.tools.trials.scheduling.tracing import Trace, describe_gaps, trace_requests
+from kcluster.tools.trials.scheduling.trial_planning import (
     InputPhases,
     TrialInconclusive,
     TrialNotApplicable,

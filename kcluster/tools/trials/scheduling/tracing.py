@@ -27,15 +27,15 @@ from kcluster.tools.trials.checker.fault_points import (
 from kcluster.tools.trials.checker.history import History, InputGiven
 from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.profile import Profile
-from kcluster.tools.trials.record_kinds import first_of_other_kinds
-from kcluster.tools.trials.reference_runs import finish_reference
-from kcluster.tools.trials.relay import WATCHED_MAX
+from kcluster.tools.trials.proxies.relay import WATCHED_MAX
 from kcluster.tools.trials.request_shapes import RequestShape, Role, Statement
-from kcluster.tools.trials.run import ProgramRun, never, open_run
+from kcluster.tools.trials.runs.reference_runs import finish_reference
+from kcluster.tools.trials.runs.run import ProgramRun, never, open_run
+from kcluster.tools.trials.runs.shared_setup import SharedSetup
 from kcluster.tools.trials.scenario_steps.context import inject_faults, writers_of
 from kcluster.tools.trials.scenario_steps.point_faults import KAFKA_ERRORS
-from kcluster.tools.trials.shared_setup import SharedSetup
-from kcluster.tools.trials.trial_planning import FAULT_BEGINS, TOPICS_MAX
+from kcluster.tools.trials.scheduling.record_kinds import first_of_other_kinds
+from kcluster.tools.trials.scheduling.trial_planning import FAULT_BEGINS, TOPICS_MAX
 
 RECORDS_MIN: Final = 3
 RECORDS_MAX: Final = 6

@@ -9,13 +9,13 @@ from kcluster.cluster import Cluster
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.checker.results import STATE, ResultRecord, Results
 from kcluster.tools.trials.checker.tables import is_table
-from kcluster.tools.trials.dependencies import DependencyRelays
 from kcluster.tools.trials.plan import TrialPlan
 from kcluster.tools.trials.postgres.table_results import TableResults
-from kcluster.tools.trials.program_instance import ProgramInstance
-from kcluster.tools.trials.recorder import Recorder
-from kcluster.tools.trials.result_pool import ResultPool
-from kcluster.tools.trials.topic_results import TopicResults
+from kcluster.tools.trials.proxies.dependencies import DependencyRelays
+from kcluster.tools.trials.runs.program_instance import ProgramInstance
+from kcluster.tools.trials.runs.recorder import Recorder
+from kcluster.tools.trials.runs.result_pool import ResultPool
+from kcluster.tools.trials.runs.topic_results import TopicResults
 
 
 class RunResults:

@@ -17,7 +17,7 @@ from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.profile import Profile, early_results
 from kcluster.tools.trials.checker.results import STATE, Results
 from kcluster.tools.trials.checker.scenarios import SCENARIOS, Requirement, Trial
-from kcluster.tools.trials.shared_setup import SharedSetup
+from kcluster.tools.trials.runs.shared_setup import SharedSetup
 
 TOPICS_MAX: Final = 5
 """A scenario is repeated for at most this many output topics."""

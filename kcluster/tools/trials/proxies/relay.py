@@ -33,7 +33,7 @@ from kcluster.tools.trials.postgres.redirect import (
     RedirectRefusal,
 )
 from kcluster.tools.trials.postgres.sql_errors import SqlErrorInjector
-from kcluster.tools.trials.request_selector import RequestSelector
+from kcluster.tools.trials.proxies.request_selector import RequestSelector
 from kcluster.tools.trials.request_shapes import RequestShape, ShapeReader, Statement
 
 T = TypeVar("T")

@@ -17,7 +17,7 @@ from kcluster.tools.trials.checker.results import Results
 from kcluster.tools.trials.checker.run_comparison import RunComparison, Shortfall
 from kcluster.tools.trials.checker.tables import is_table
 from kcluster.tools.trials.checker.waiting import Completeness, Status, assess
-from kcluster.tools.trials.run import ProgramRun, run_title
+from kcluster.tools.trials.runs.run import ProgramRun, run_title
 
 READ_S: Final = 2
 QUIET_READ_S: Final = 6

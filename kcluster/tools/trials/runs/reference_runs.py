@@ -36,10 +36,10 @@ from kcluster.tools.trials.checker.profile import (
     result_topics,
 )
 from kcluster.tools.trials.checker.waiting import Pace
-from kcluster.tools.trials.feeders import SKIPPED, CommandFeeder, TopicFeeder
-from kcluster.tools.trials.record_kinds import portions_by_kind
-from kcluster.tools.trials.run import QUIET_S, ProgramRun, never, open_run
-from kcluster.tools.trials.shared_setup import SharedSetup
+from kcluster.tools.trials.runs.feeders import SKIPPED, CommandFeeder, TopicFeeder
+from kcluster.tools.trials.runs.run import QUIET_S, ProgramRun, never, open_run
+from kcluster.tools.trials.runs.shared_setup import SharedSetup
+from kcluster.tools.trials.scheduling.record_kinds import portions_by_kind
 
 BORDERS: Final = (0.2, 0.55, 0.35)
 """The share of the input in the first portion of each reference that has the whole input."""

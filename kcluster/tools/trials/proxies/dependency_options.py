@@ -18,7 +18,7 @@ from kcluster.tools.trials.dependency_addresses import (
     parse_host_and_port,
 )
 from kcluster.tools.trials.plan import RUN_NUMBER
-from kcluster.tools.trials.relay import TcpRelay
+from kcluster.tools.trials.proxies.relay import TcpRelay
 
 if TYPE_CHECKING:
     from kcluster.tools.trials.postgres.copies import DatabaseCopier

@@ -24,10 +24,10 @@ from kcluster.tools.trials.checker.history import (
 )
 from kcluster.tools.trials.checker.libraries import ClientProfile, Place, find_signs
 from kcluster.tools.trials.checker.waiting import Progress
-from kcluster.tools.trials.dependencies import DependencyRelays
-from kcluster.tools.trials.feeders import Feeder
-from kcluster.tools.trials.program_instance import ProgramInstance
-from kcluster.tools.trials.shared_setup import SharedSetup
+from kcluster.tools.trials.proxies.dependencies import DependencyRelays
+from kcluster.tools.trials.runs.feeders import Feeder
+from kcluster.tools.trials.runs.program_instance import ProgramInstance
+from kcluster.tools.trials.runs.shared_setup import SharedSetup
 
 CLIENTS_S: Final = 1.0
 """How often the clients are listed; less often when the program is quiet."""

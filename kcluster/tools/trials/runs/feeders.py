@@ -25,7 +25,7 @@ from kcluster.observe.files.jsonl import InputRecord
 from kcluster.tools.trials.checker.history import CommitExtent
 from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.plan import InputFile, TrialPlan
-from kcluster.tools.trials.program_instance import ProgramInstance
+from kcluster.tools.trials.runs.program_instance import ProgramInstance
 from kcluster.wire.bus.monitoring import ClientConnection
 
 Item = tuple[str, InputRecord]

@@ -30,14 +30,14 @@ from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.profile import Profile
 from kcluster.tools.trials.checker.results import FindingKind
 from kcluster.tools.trials.checker.scenarios import Trial
-from kcluster.tools.trials.finishing import finish_run
 from kcluster.tools.trials.report import TrialReport
-from kcluster.tools.trials.run import ProgramRun, open_run
+from kcluster.tools.trials.runs.finishing import finish_run
+from kcluster.tools.trials.runs.run import ProgramRun, open_run
+from kcluster.tools.trials.runs.shared_setup import SharedSetup
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered, Patience, TrialContext
 from kcluster.tools.trials.scenario_steps.point_faults import fail_point
-from kcluster.tools.trials.shared_setup import SharedSetup
-from kcluster.tools.trials.tracing import Trace, TracedRecord
-from kcluster.tools.trials.trial_planning import InputPhases
+from kcluster.tools.trials.scheduling.tracing import Trace, TracedRecord
+from kcluster.tools.trials.scheduling.trial_planning import InputPhases
 
 TRIES_PER_POINT: Final = 2
 

@@ -39,17 +39,17 @@ from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.profile import dirty_database_error
 from kcluster.tools.trials.checker.results import STATE
 from kcluster.tools.trials.checker.waiting import Completeness, Pace, Progress, Status, assess
-from kcluster.tools.trials.dependencies import DependencyRelays
-from kcluster.tools.trials.failed_start import Observations, explain_failed_start
-from kcluster.tools.trials.feeders import CommandFeeder, Feeder, Item, TopicFeeder
-from kcluster.tools.trials.open_transactions import OpenTransactions
 from kcluster.tools.trials.plan import TrialPlan
-from kcluster.tools.trials.program_instance import ProgramInstance
-from kcluster.tools.trials.recorder import Recorder
-from kcluster.tools.trials.run_results import RunResults
-from kcluster.tools.trials.schemas import SchemaCodec
-from kcluster.tools.trials.shared_setup import SharedSetup
-from kcluster.tools.trials.topic_results import TopicResults
+from kcluster.tools.trials.proxies.dependencies import DependencyRelays
+from kcluster.tools.trials.runs.failed_start import Observations, explain_failed_start
+from kcluster.tools.trials.runs.feeders import CommandFeeder, Feeder, Item, TopicFeeder
+from kcluster.tools.trials.runs.open_transactions import OpenTransactions
+from kcluster.tools.trials.runs.program_instance import ProgramInstance
+from kcluster.tools.trials.runs.recorder import Recorder
+from kcluster.tools.trials.runs.run_results import RunResults
+from kcluster.tools.trials.runs.schemas import SchemaCodec
+from kcluster.tools.trials.runs.shared_setup import SharedSetup
+from kcluster.tools.trials.runs.topic_results import TopicResults
 
 POLL_S: Final = 0.15
 SLOW_POLL_S: Final = 0.8

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client import Consumer
 from kcluster.tools.trials.checker.results import ResultRecord
-from kcluster.tools.trials.feeders import Feeder
-from kcluster.tools.trials.result_pool import ResultPool
-from kcluster.tools.trials.schemas import SchemaCodec
+from kcluster.tools.trials.runs.feeders import Feeder
+from kcluster.tools.trials.runs.result_pool import ResultPool
+from kcluster.tools.trials.runs.schemas import SchemaCodec
 
 
 class TopicResults:
