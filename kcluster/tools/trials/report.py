@@ -149,6 +149,9 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     seconds: float = 0
     histories_file: str = ""
     """The file with the histories of all runs, if they were kept."""
+    changed_source_tables: list[str] = []
+    """The tables of the real databases of `--postgres` to which somebody, perhaps the program, has
+    written during the test, such as "shop: public.orders". They do not change the verdict."""
 
 
 # Old names; see kcluster/old_names.

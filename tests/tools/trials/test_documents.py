@@ -10,6 +10,7 @@ import pytest
 
 import kcluster
 from kcluster.errors import Unhealthy, UsageError
+from kcluster.tools.trials.checker import verdict
 from kcluster.tools.trials.checker.history import CommitExtent
 from kcluster.tools.trials.checker.results import ResultRecord
 from kcluster.tools.trials.printing import report_text
@@ -136,6 +137,27 @@ def test_the_verdict_says_what_it_covers(app: Scripted, form: str) -> None:
     assert "made the writes" not in printed
     assert "NOT covered: writes to out never failed; no database" in printed
     assert "--results leaves out audit; --trial leaves out 12 trials" in printed
+
+
+@pytest.mark.parametrize("form", ["table", "junit", "html"])
+@pytest.mark.parametrize("code", [0, 10, 11, 130])
+def test_each_report_ends_with_the_changed_tables_of_the_real_database(
+    app: Scripted, monkeypatch, form: str, code: int
+) -> None:
+    def judge_with_changes(histories, judge=verdict.judge):
+        histories.changed_source_tables = ["shop: public.orders"]
+        return judge(histories)
+
+    monkeypatch.setattr(verdict, "judge", judge_with_changes)
+    if code == 10:
+        app.references = [[], []]
+    elif code == 11:
+        app.leaves("hold-one", results(range(2, COUNT)))
+    elif code == 130:
+        app.raises("hold-one", KeyboardInterrupt())
+    exit_code, printed, _ = app.command("-o", form, "--trial", "hold-one")
+    assert exit_code == code
+    assert "(shop: public.orders)" in printed[-200:].rpartition("NOT covered: ")[2]
 
 
 def test_a_topic_that_is_written_only_under_a_fault_is_named(app: Scripted) -> None:

@@ -315,3 +315,5 @@ class Histories(msgspec.Struct, kw_only=True):
     """The runs without faults that have failed, and the first tries of trials that were not
     triggered. They only show which requests the brokers have refused."""
     problem: Problem | None = None
+    changed_source_tables: list[str] = []
+    """See `Report.changed_source_tables`."""

@@ -74,6 +74,7 @@ def judge(histories: Histories) -> Report:
         trials=[run.report for run in trials],
         points=_point_reports(runs),
         point_gaps=histories.point_gaps,
+        changed_source_tables=histories.changed_source_tables,
         omitted_trials=[name for name in NAMES if trials and name not in names],
     )
 

@@ -159,6 +159,13 @@ def describe_coverage(report: Report) -> Iterator[str]:
         yield f"NOT covered: {'; '.join(list_gaps(report))}"
 
 
+def describe_source_changes(report: Report, prefix: str = "warning, NOT covered: ") -> list[str]:
+    """Return the line with which each form of the report ends if the real database has changed."""
+    text = "somebody, perhaps the program, has written to your real database during the test"
+    names = ", ".join(report.changed_source_tables)
+    return [f"{prefix}{text} ({names})"] if names else []
+
+
 def _output_topics(report: Report) -> list[OutputReport]:
     sinks = {dependency.name for dependency in report.dependencies}
     return [
@@ -212,7 +219,7 @@ def list_gaps(report: Report) -> list[str]:
         gaps.append("the runs were ended before all had their outcome")
     elif report.omitted_trials:
         gaps.append(f"--trial leaves out {pluralize(len(report.omitted_trials), 'trial')}")
-    return [*gaps, *_point_gaps(report)]
+    return [*describe_source_changes(report, prefix=""), *gaps, *_point_gaps(report)]
 
 
 def _describe_output(output: OutputReport) -> str:
@@ -290,6 +297,7 @@ def junit_document(report: Report) -> str:
     if report.verdict == "incomplete":
         status = "error"
         lines = [*lines, *describe_program(report), *describe_problem(report)]
+    lines += describe_source_changes(report)
     cases.append(junit.JUnitCase("there is a verdict", status, lines))
     return junit.render_suite("test-app", report.seconds, cases)
 
@@ -314,4 +322,5 @@ def html_document(report: Report) -> str:
         details = finding_details(trial, finding)
         rows = [(label, texts[0] if len(texts) == 1 else texts) for label, texts in details]
         body += html_page.html_table(("", ""), rows)
+    body += (f"<p>{escape_text(line)}</p>" for line in describe_source_changes(report))
     return html_page.wrap_page(title, body)

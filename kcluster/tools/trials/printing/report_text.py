@@ -42,6 +42,7 @@ def report_lines(report: Report, *, is_wide: bool = False) -> Iterator[str]:
     sections.append(list(formats.describe_problem(report)))
     # The worst failure comes last.
     sections += [_advice_for(trial, found) for trial, found in reversed(findings) if found.fails]
+    sections.append(formats.describe_source_changes(report))
     for index, lines in enumerate(filter(None, sections)):
         yield from ["", *lines] if index else lines
 
