@@ -128,6 +128,11 @@ def test_nothing_of_another_start_reaches_the_server(data, reason, has_error) ->
         assert (b"SFATAL\0" in to_client) == has_error
 
 
+def test_a_client_may_ask_only_once_for_each_encryption() -> None:
+    to_server, _, refusal = redirect(SSL_REQUEST * 2 + STARTUP)
+    assert (to_server, "not version 3" in refusal) == (b"", True)
+
+
 def test_nothing_follows_a_cancel_request_or_a_client_that_gives_up() -> None:
     for seed in range(5):
         cancel = SSL_REQUEST + CANCEL_REQUEST + STARTUP
@@ -146,7 +151,7 @@ def test_no_byte_of_a_refused_statement_reaches_the_server(bad) -> None:
 def test_sql_is_refused_where_it_cannot_be_checked(monkeypatch) -> None:
     monkeypatch.setattr(redirect_module, "STATEMENT_BYTES_MAX", 100)
     assert redirect(STARTUP + query("x" * 99))[2] is None
-    assert "more than the relay checks" in redirect(STARTUP + query("x" * 100))[2]
+    assert "more than the proxy checks" in redirect(STARTUP + query("x" * 100))[2]
     assert "not version 3" in redirect(STARTUP + b"Q\0\0\0\3")[2]
 
 
@@ -155,6 +160,7 @@ def test_sql_is_refused_where_it_cannot_be_checked(monkeypatch) -> None:
     [
         ("select 1; Drop /* a /* b */ ' */ Database if exists shop", "DROP DATABASE"),
         ("select 'a\\'; -- it's\nalter database shop set work_mem = 1", "ALTER DATABASE"),
+        ("select 1a$b$, 1::a$c$, x'1'; drop database shop", "DROP DATABASE"),
         ("select a$b$; create database other", "CREATE DATABASE"),
         ("comment on database \"shop\" is 'secret'", "COMMENT ... ON DATABASE"),
         ("grant connect, temp on database shop to app", "GRANT ... ON DATABASE"),
@@ -293,6 +299,11 @@ def test_other_bytes_pass_unchanged(start) -> None:
         injector = SqlErrorInjector(lambda *_: True)
         data = start + STARTUP + query("delete from t") + random.Random(seed).randbytes(100)
         assert b"".join(map(injector.read_request, chunks_of(data, seed))) == data
+
+
+@pytest.mark.parametrize("data", [b"\0", b"\0\0\0\x09ping", STARTUP[:-1]])
+def test_bytes_that_may_be_of_another_protocol_pass_at_once(data) -> None:
+    assert SqlErrorInjector(lambda *_: True).read_request(data) == data
 
 
 @pytest.mark.parametrize(

@@ -211,6 +211,7 @@ def test_postgres_name_stands_for_its_latest_statement():
     [
         (
             b"UPDATE t SET a = $1 WHERE b IN ($2)",
+            b"/* a /* b */ c; */ UPDATE t SET a = $1 WHERE b IN ($2)",
             b"update t set a='it''s' where b in (1, -2.5e-3, NULL) -- trace",
             b"UPDATE t SET a = '2020-01-01'::date WHERE b IN (true, E'a\\'b', $$c$$, 'd\\', x'f')",
         ),

@@ -1,9 +1,5 @@
 """Leads a connection to PostgreSQL to the copy of the user's database, and refuses all that could
-reach the original. It has no I/O and no clock.
-
-The messages are those of postgresql.org/docs/current/protocol-message-formats.html, and their order
-is that of postgresql.org/docs/current/protocol-flow.html.
-"""
+reach the original. It has no I/O and no clock."""
 
 from __future__ import annotations
 
@@ -12,25 +8,15 @@ from typing import Final
 import msgspec
 
 from kcluster.tools.trials.request_shapes.postgres import (
-    ENCRYPTION_CODES,
     NAME_BYTES,
-)
-from kcluster.tools.trials.request_shapes.postgres_messages import (
     STATEMENT_BYTES_MAX,
-    MessageSplitter,
     Piece,
+    RequestParser,
     build_error,
     build_message,
-    sql_of,
 )
-from kcluster.tools.trials.request_shapes.postgres_statements import (
-    find_outside_action,
-)
+from kcluster.tools.trials.request_shapes.postgres_statements import find_outside_action
 
-STARTUP_BYTES_MAX: Final = 10_000
-"""The server accepts no longer StartupMessage (MAX_STARTUP_PACKET_LENGTH in its pqcomm.h)."""
-
-_CANCEL_CODE: Final = 80877102
 _TLS_HANDSHAKE: Final = b"\x16"
 """The first byte of a handshake record of TLS (RFC 8446, 5.1)."""
 _FALSE_VALUES: Final = (b"false", b"off", b"no", b"0")
@@ -77,71 +63,42 @@ class Redirector:
 
     def __init__(self, redirect: DatabaseRedirect) -> None:
         self._redirect = redirect
-        self._start = b""
-        """The bytes before the end of the StartupMessage that have not been handled yet."""
-        self._refused_codes: set[int] = set()
+        self._parser = RequestParser(STATEMENT_BYTES_MAX)
+        self._refused_codes: set[bytes] = set()
         """The kinds of encryption that the client has asked for. It may ask once for each."""
-        self._has_ended = False
-        self._messages: MessageSplitter | None = None
-        """It is set from the StartupMessage on."""
 
     def read_request(self, chunk: bytes) -> Redirected:
-        """Raises RedirectRefusal. Nothing of the chunk may then be forwarded."""
+        """Raises RedirectRefusal. Nothing of the chunk or after it may then be forwarded."""
         redirected = Redirected()
-        if self._messages is None:
-            chunk = self._read_start(chunk, redirected)
-        if self._messages is not None:
-            pieces = list(self._messages.split(chunk))
-            if self._messages.is_lost:
-                raise _unknown_protocol()
-            for piece in pieces:
-                if piece.kind:
-                    _check_statements(piece)
-            redirected.to_server += b"".join(piece.data for piece in pieces)
+        forwarded = []
+        for piece in self._parser.parse(chunk):
+            code = piece.body[:4]
+            match piece.kind:
+                case "encryption" if code not in self._refused_codes:
+                    self._refused_codes.add(code)
+                    redirected.to_client += b"N"
+                case "cancel":
+                    forwarded.append(build_message(b"", piece.body))
+                case "startup":
+                    forwarded.append(build_message(b"", code + self._lead_to_copy(piece.body[4:])))
+                    redirected.has_startup = True
+                case "unknown" if code.startswith(b"X") and self._refused_codes:
+                    pass  # A client that needs encryption may give up with Terminate.
+                case "unknown" if code.startswith(_TLS_HANDSHAKE):
+                    raise RedirectRefusal(
+                        "the program has begun a connection with TLS, which the proxy cannot lead"
+                        " to the copy of the database",
+                        hint="turn TLS off in the program for the test, as sslmode=disable does",
+                        has_response=False,
+                    )
+                case "unknown" | "encryption":
+                    raise _unknown_protocol()
+                case _ if self._parser.has_started:
+                    if piece.kind in ("Q", "P"):
+                        _check_statements(piece)
+                    forwarded.append(piece.data)
+        redirected.to_server = b"".join(forwarded)
         return redirected
-
-    def _read_start(self, chunk: bytes, redirected: Redirected) -> bytes:
-        """Handle the messages that have no kind. Return the bytes after the StartupMessage."""
-        self._start += chunk
-        while not self._has_ended and (body := self._take_start_message()):
-            code = int.from_bytes(body[:4])
-            if code in ENCRYPTION_CODES - self._refused_codes:
-                self._refused_codes.add(code)
-                redirected.to_client += b"N"
-            elif code == _CANCEL_CODE:
-                self._has_ended = True
-                redirected.to_server = build_message(b"", body)
-            elif code >> 16 == 3:
-                redirected.to_server = build_message(b"", body[:4] + self._lead_to_copy(body[4:]))
-                redirected.has_startup = True
-                self._messages = MessageSplitter(dict.fromkeys((b"Q", b"P"), STATEMENT_BYTES_MAX))
-                return self._start
-            else:
-                raise _unknown_protocol()
-        if self._has_ended:
-            self._start = b""
-        return b""
-
-    def _take_start_message(self) -> bytes:
-        """Remove the next message, and return its body. Return no bytes if it is incomplete."""
-        start = self._start
-        if start.startswith(b"X") and self._refused_codes:
-            self._has_ended = True  # A client that needs encryption may give up with Terminate.
-            return b""
-        if start.startswith(_TLS_HANDSHAKE):
-            raise RedirectRefusal(
-                "the program has begun a connection with TLS, which the relay cannot lead to the"
-                " copy of the database",
-                hint="turn TLS off in the program for the test, as sslmode=disable does",
-                has_response=False,
-            )
-        length = int.from_bytes(start[:4].ljust(4, b"\0"))
-        if length > STARTUP_BYTES_MAX or (len(start) >= 4 and length < 8):
-            raise _unknown_protocol()
-        if len(start) < max(length, 4):
-            return b""
-        self._start = start[length:]
-        return start[4:length]
 
     def _lead_to_copy(self, data: bytes) -> bytes:
         """Return the parameters of a StartupMessage with the copy as their only database."""
@@ -196,10 +153,10 @@ def _check_statements(message: Piece) -> None:
     if not message.is_whole:
         raise RedirectRefusal(
             f"the program has sent more than {STATEMENT_BYTES_MAX >> 20} MiB of SQL at once, which"
-            " is more than the relay checks",
+            " is more than the proxy checks",
             hint="run this SQL on the database before the test, or send it in smaller parts",
         )
-    if action := find_outside_action(sql_of(message)):
+    if action := find_outside_action(message.sql):
         raise RedirectRefusal(
             f"the program has sent {action}, which can reach beyond its copy of the database",
             hint=f"let the program leave this statement out in the test, or {_USE_DEPENDENCY}",

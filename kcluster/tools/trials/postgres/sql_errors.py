@@ -4,9 +4,6 @@ clock.
 The injector sends the server something else that fails, so the transaction is really aborted. The
 server's error quotes a *marker*, by which the injector recognises it and puts another error in its
 place.
-
-The messages are those of postgresql.org/docs/current/protocol-message-formats.html, and their order
-is that of postgresql.org/docs/current/protocol-flow.html.
 """
 
 from __future__ import annotations
@@ -18,18 +15,12 @@ from msgspec.structs import replace
 
 from kcluster.tools.trials.request_shapes.byte_stream import HEAD_BYTES
 from kcluster.tools.trials.request_shapes.postgres import (
-    ENCRYPTION_CODES,
-    INCOMPLETE_START,
-    NAME_BYTES,
-    START,
-)
-from kcluster.tools.trials.request_shapes.postgres_messages import (
     STATEMENT_BYTES_MAX,
     MessageSplitter,
     Piece,
+    RequestParser,
     build_error,
     build_message,
-    sql_of,
 )
 from kcluster.tools.trials.request_shapes.postgres_statements import (
     Role,
@@ -37,15 +28,15 @@ from kcluster.tools.trials.request_shapes.postgres_statements import (
     read_statement,
     split_statements,
 )
-from kcluster.tools.trials.request_shapes.sql import PREPARED_STATEMENTS_MAX, PreparedStatements
+from kcluster.tools.trials.request_shapes.sql import PREPARED_STATEMENTS_MAX
 
 _STATEMENT_MARKER: Final = b"kcluster_fails_this_statement"
 _COMMIT_QUERY_MARKER: Final = b"kcluster_fails_this_commit_query"
 _COMMIT_PORTAL_MARKER: Final = b"kcluster_fails_this_commit_portal"
-_ROLLBACK_RESPONSES: Final = (b"3", b"1", b"2", b"C")
+_ROLLBACK_RESPONSES: Final = ("3", "1", "2", "C")
 """CloseComplete, ParseComplete, BindComplete and CommandComplete answer the ROLLBACK that replaces
 the Execute of a COMMIT. A ROLLBACK in a Query gets only the last."""
-_ASYNCHRONOUS_RESPONSES: Final = (b"A", b"N", b"S")
+_ASYNCHRONOUS_RESPONSES: Final = ("A", "N", "S")
 """NotificationResponse, NoticeResponse and ParameterStatus may come between any two messages."""
 
 _WRITING_VERBS: Final = ("INSERT", "UPDATE", "DELETE", "MERGE", "COPY")
@@ -75,18 +66,10 @@ class SqlErrorInjector:
         """The digests of the writes that a failure would undo now: those of the open transaction,
         since its last savepoint."""
         self._should_fail = should_fail
-        self._start: bytes | None = b""
-        """The incomplete first message. It is None after the StartupMessage, and with other
-        protocols."""
-        self._is_postgres = False
-        self._requests = MessageSplitter(
-            dict.fromkeys((b"Q", b"P"), STATEMENT_BYTES_MAX)
-            | dict.fromkeys((b"B", b"C", b"E", b"S"), HEAD_BYTES)
-        )
+        self._requests = RequestParser(STATEMENT_BYTES_MAX, read_statement)
         self._responses = MessageSplitter(
-            dict.fromkeys((b"E", b"Z", *_ROLLBACK_RESPONSES, *_ASYNCHRONOUS_RESPONSES), HEAD_BYTES)
+            dict.fromkeys(("E", "Z", *_ROLLBACK_RESPONSES, *_ASYNCHRONOUS_RESPONSES), HEAD_BYTES)
         )
-        self._prepared = PreparedStatements()
         self._bind: Piece | None = None
         """The last Bind, until it is executed. A further Execute only fetches more rows."""
         self._is_skipping = False
@@ -101,53 +84,28 @@ class SqlErrorInjector:
         """The last responses, as long as they may be those to a ROLLBACK of the injector."""
 
     def read_request(self, chunk: bytes) -> bytes:
-        start_size = 0 if self._is_postgres else self._read_start(chunk)
-        pieces = self._requests.split(chunk[start_size:])
-        return chunk[:start_size] + b"".join(map(self._change_request, pieces))
+        return b"".join(map(self._change_request, self._requests.parse(chunk)))
 
     def read_response(self, chunk: bytes) -> bytes:
-        if not self._is_postgres:
+        if not self._requests.has_started:
             return chunk
         return b"".join(map(self._change_response, self._responses.split(chunk)))
 
-    def _read_start(self, chunk: bytes) -> int:
-        """Return how many bytes of the chunk do not come after a StartupMessage."""
-        if self._start is None:
-            return len(chunk)
-        start = self._start + chunk
-        self._start = None
-        while START.match(start) and (length := int.from_bytes(start[:4])) >= 8:
-            if len(start) < length:
-                self._start = start
-                break
-            self._is_postgres = int.from_bytes(start[4:8]) not in ENCRYPTION_CODES
-            start = start[length:]
-            if self._is_postgres:
-                return len(chunk) - len(start)
-        if not start or INCOMPLETE_START.fullmatch(start):
-            self._start = start
-        return len(chunk)
-
     def _change_request(self, piece: Piece) -> bytes:
-        name = piece.body[: NAME_BYTES + 1].partition(b"\0")[0]
         match piece.kind:
-            case b"Q" if not self._is_skipping:
+            case "Q" if not self._is_skipping:
                 return self._change_query(piece)
-            case b"E" if not self._is_skipping:
+            case "E" if not self._is_skipping:
                 return self._change_execute(piece)
-            case b"P":
-                self._prepared.add(name[:NAME_BYTES], read_statement(sql_of(piece)))
-            case b"B":
+            case "B":
                 self._bind = piece
-            case b"C" if name.startswith(b"S"):  # Close has an S, and the name of a statement.
-                self._prepared.remove(name[1:])
-            case b"S":
+            case "S":
                 self._is_skipping = False
         return piece.data
 
     def _change_query(self, query: Piece) -> bytes:
         """The server executes the statements of a Query up to the first that fails."""
-        texts = split_statements(sql_of(query))
+        texts = split_statements(query.sql)
         for index, text in enumerate(texts):
             statement = read_statement(text)
             if statement and statement.can_fail and not query.is_whole:
@@ -165,9 +123,9 @@ class SqlErrorInjector:
         portal, _, rest = (self._bind.body if self._bind else b"").partition(b"\0")
         if not (self._bind and execute.is_whole and execute.body.startswith(portal + b"\0")):
             return execute.data
+        shape = self._bind.executed
         self._bind = None
-        name, _, parameters = rest.partition(b"\0")
-        shape = next(self._prepared.execute(name[:NAME_BYTES]), None)
+        _, _, parameters = rest.partition(b"\0")
         if shape is None:
             return execute.data
         statement = shape if isinstance(shape, Statement) else _UNKNOWN_STATEMENT
@@ -202,9 +160,9 @@ class SqlErrorInjector:
         if piece.kind in _ROLLBACK_RESPONSES and self._failing_commit_count:
             self._withheld.append(data)
             return self._withheld.pop(0) if len(self._withheld) > len(_ROLLBACK_RESPONSES) else b""
-        if piece.kind == b"Z":  # ReadyForQuery has the status E in an aborted transaction.
+        if piece.kind == "Z":  # ReadyForQuery has the status E in an aborted transaction.
             self._is_aborted = piece.body == b"E"
-        elif piece.kind == b"E":
+        elif piece.kind == "E":
             self._is_aborted = True
             data = self._change_error(piece)
         data = b"".join(self._withheld) + data

@@ -4,11 +4,9 @@ another run, and whether or not the driver has prepared its statement. It has no
 reader       finds the protocol of a connection, and reads unknown protocols: begin here
 shape        the shape of a request, and of several statements together
 byte_stream  lets a parser read bytes that arrive in chunks
-sql          the shapes of SQL statements, and the prepared statements of a connection
+sql          the lexer of SQL, the shapes of statements, and the prepared statements of a connection
 postgres, mysql, redis, http
              as much of each protocol as it takes to find a statement
-postgres_messages
-             splits and builds the messages of PostgreSQL, for a relay that changes them
 postgres_statements
              says what a statement of PostgreSQL does
 """

@@ -16,18 +16,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from kcluster.tools.trials.request_shapes.shape import RequestShape
-from kcluster.tools.trials.request_shapes.sql import POSTGRES_TOKEN, find_statement_shapes
-
-_TOKEN: Final = re.compile(
-    rb"""
-    --[^\n\r]* | (?P<comment>/\*)
-    | E'(?:[^'\\]++|\\.|'')*+'? | '[^']*+'?
-    | (?P<tag>\$(?:[A-Z_\x80-\xff][\w\x80-\xff]*+)?\$).*?(?:(?P=tag)|\Z)
-    | (?P<token>"[^"]*+"? | [A-Z_\x80-\xff][\w$\x80-\xff]*+ | [;(.,])
-    """,
-    re.VERBOSE | re.DOTALL | re.IGNORECASE,
-)
-_COMMENT_BORDER: Final = re.compile(rb"/\*|\*/")
+from kcluster.tools.trials.request_shapes.sql import POSTGRES_TOKEN, find_statement_shapes, scan
 
 _DATA_VERBS: Final = frozenset(
     b"( ALTER CALL COPY CREATE DECLARE DELETE DO DROP EXECUTE FETCH INSERT LOCK MERGE MOVE REFRESH "
@@ -156,20 +145,6 @@ def find_outside_action(text: bytes) -> str:
 def _find_tokens(text: bytes) -> Iterator[tuple[bytes, int]]:
     """Yield the words in upper case, the quoted names, and the signs `;(.,`, each with the position
     after it. Literals and comments are left out."""
-    position = 0
-    while match := _TOKEN.search(text, position):
-        position = match.end()
-        if token := match["token"]:
-            yield token.upper(), position
-        elif match["comment"]:
-            position = _find_comment_end(text, position)
-
-
-def _find_comment_end(text: bytes, start: int) -> int:
-    """Return the position after the comment that is open at `start`. Comments nest."""
-    depth = 1
-    for border in _COMMENT_BORDER.finditer(text, start):
-        depth += 1 if border[0] == b"/*" else -1
-        if not depth:
-            return border.end()
-    return len(text)
+    for match in scan(text, POSTGRES_TOKEN):
+        if match.lastgroup in ("word", "shapeless"):
+            yield match[0].upper(), match.end()

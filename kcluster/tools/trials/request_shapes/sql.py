@@ -24,15 +24,17 @@ _LAST_WORDS: Final = frozenset([b"VALUES", b"SAVEPOINT"])
 """Nothing after these words counts: rows can be of any size, and drivers number their
 savepoints."""
 
-# Only the group `word` counts. The text may be cut off, so no token needs its closing quote.
+# The groups `word` and `comparison` count for a shape. `shapeless` has punctuation, and the words
+# that belong to a value: after a digit, in a cast, or before a quote. The text may be cut off, so
+# no token needs its closing quote.
 # postgresql.org/docs/current/sql-syntax-lexical.html
 POSTGRES_TOKEN: Final = re.compile(
     rb"""
-    --[^\n]* | /\*.*?(?:\*/|\Z)
-    | E'(?:[^'\\]|\\.|'')*+'? | [BXN]?'[^']*'?
-    | (?P<tag>\$(?:[A-Z_]\w{0,62})?\$).*?(?:(?P=tag)|\Z)
-    | \d[\w.]* | ::\w+
-    | (?P<word>"[^"]*"? | [\w\x80-\xff][\w$\x80-\xff]* | [;<=>])
+    --[^\n\r]* | (?P<nesting_comment>/\*)
+    | E'(?:[^'\\]++|\\.|'')*+'? | '[^']*+'?
+    | (?P<tag>\$(?:[A-Z_\x80-\xff][\w\x80-\xff]*+)?\$).*?(?:(?P=tag)|\Z)
+    | (?P<shapeless>[(.,] | (?:(?<=\d)|(?<=::)|(?=[BXN]'))[A-Z_][\w$\x80-\xff]*+)
+    | (?P<word>"[^"]*+"? | [A-Z_\x80-\xff][\w$\x80-\xff]*+ | ;) | (?P<comparison>[<=>])
     """,
     re.VERBOSE | re.DOTALL | re.IGNORECASE,
 )
@@ -46,6 +48,19 @@ MYSQL_TOKEN: Final = re.compile(
     """,
     re.VERBOSE | re.DOTALL | re.IGNORECASE,
 )
+_COMMENT_BORDER: Final = re.compile(rb"/\*|\*/")
+
+
+def scan(text: bytes, token: re.Pattern[bytes]) -> Iterator[re.Match[bytes]]:
+    """Yield the tokens of a text. The `lastgroup` of each is its kind."""
+    position = 0
+    depth = 0
+    while match := (_COMMENT_BORDER if depth else token).search(text, position):
+        position = match.end()
+        if depth or match.lastgroup == "nesting_comment":
+            depth += 1 if match[0] == b"/*" else -1
+        else:
+            yield match
 
 
 def find_statement_shapes(text: bytes, token: re.Pattern[bytes]) -> Iterator[RequestShape]:
@@ -65,8 +80,8 @@ def find_statement_shapes(text: bytes, token: re.Pattern[bytes]) -> Iterator[Req
 def _split_statements(text: bytes, token: re.Pattern[bytes]) -> list[list[bytes]]:
     """Return, for each statement, the words that count for its shape, in upper case."""
     statements: list[list[bytes]] = [[]]
-    for match in token.finditer(text):
-        word = (match["word"] or b"").upper()
+    for match in scan(text, token):
+        word = match[0].upper() if match.lastgroup in ("word", "comparison") else b""
         words = statements[-1]
         is_complete = bool(words) and words[-1] in _LAST_WORDS
         if word == b";":
