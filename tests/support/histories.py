@@ -19,14 +19,14 @@ from kcluster.tools.trials.checker.history import CommitExtent, History
 from kcluster.tools.trials.checker.libraries import ClientProfile
 from kcluster.tools.trials.checker.options import CheckOptions, InputText, Line
 from kcluster.tools.trials.checker.profile import Profile, learn_profile
-from kcluster.tools.trials.checker.results import FindingKind, ResultRecord, Results
+from kcluster.tools.trials.checker.results import STATE, FindingKind, ResultRecord, Results
 from kcluster.tools.trials.checker.run_comparison import (
     RunComparison,
     find_reference,
     needed_references,
 )
 from kcluster.tools.trials.checker.scenarios import SCENARIOS, Trial
-from kcluster.tools.trials.checker.tables import Table, is_in_database, is_table
+from kcluster.tools.trials.checker.tables import Table
 from kcluster.tools.trials.checker.waiting import Pace, Progress
 from kcluster.tools.trials.printing.progress_log import ProgressLog
 from kcluster.tools.trials.report import TrialReport
@@ -50,6 +50,14 @@ LIBRDKAFKA = ClientProfile(
     is_transactional=False,
     isolation_level="read_committed",
 )
+
+
+def is_table(output: str) -> bool:
+    return output.startswith("table ")
+
+
+def is_in_database(output: str) -> bool:
+    return output == STATE or is_table(output)
 
 
 def order(number: int, key: str | None = None, **fields: object) -> InputText:
@@ -225,6 +233,10 @@ class SimulatedRun:
     @property
     def results(self) -> SimulatedRun:
         return self
+
+    @property
+    def tables(self) -> SimpleNamespace:
+        return SimpleNamespace(tables=set(filter(is_table, self._outputs)))
 
     def read(self, outputs: Iterable[str]) -> Results:
         tables = filter(is_table, self._outputs)

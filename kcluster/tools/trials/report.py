@@ -80,6 +80,7 @@ class OutputReport(msgspec.Struct, frozen=True):
     """False if many results are equal, so that a duplicate can hide a loss."""
     failed_in: list[str] = []
     """The trials that made the writes to this output fail, and compared the results."""
+    is_in_database: bool = False
 
 
 class DependencyReport(msgspec.Struct, frozen=True):

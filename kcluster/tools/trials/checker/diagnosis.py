@@ -20,7 +20,6 @@ from kcluster.tools.trials.checker.history import (
 from kcluster.tools.trials.checker.libraries import AIOKAFKA, FRANZ_GO, LIBRDKAFKA, ClientProfile
 from kcluster.tools.trials.checker.profile import Profile
 from kcluster.tools.trials.checker.results import FindingKind
-from kcluster.tools.trials.checker.tables import is_in_database
 from kcluster.tools.trials.checker.waiting import Progress
 
 _COMMITS_TOO_EARLY: Final = (causes.EARLY_COMMIT, causes.IGNORED_ERROR, causes.COMMIT_AT_SHUTDOWN)
@@ -146,7 +145,7 @@ def _cause_of_surplus(
     if difference.count <= _written_at_restarts(difference.output, history, profile):
         return causes.WRITTEN_AT_START
     if difference.output not in profile.output_topics:
-        is_row = is_in_database(difference.output)
+        is_row = difference.output in profile.database_outputs
         replay = causes.REPLAY_TO_STATE if is_row else causes.REPLAY_TO_SINK
         return (trial.scenario.cause_of_repetition if is_dependency else None) or replay
     is_resent = not is_dependency and kind in trial.scenario.findings_of_resending

@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 from kcluster.tools.trials.checker.expected_output import ExpectedOutput
 from kcluster.tools.trials.checker.repetition import Repetition
 from kcluster.tools.trials.checker.results import Fingerprint, ResultRecord, words_of
-from kcluster.tools.trials.checker.tables import is_in_database
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -105,7 +104,7 @@ class Evidence:
         be lost, so it does not count as a result of the malformed record."""
         fields = self.output.compared_fields(result)
         words = words_of(" ".join(text for name, text in fields if name not in self.output.trends))
-        return is_in_database(self.output.name) and bool(words) and words <= self.known_words()
+        return self.output.is_in_database and bool(words) and words <= self.known_words()
 
     def directions(self, result: ResultRecord, expected: ResultRecord, name: str) -> set[int]:
         """Return the directions, 1 and -1, in which a repetition can move a number of a row.

@@ -33,6 +33,7 @@ from kcluster.tools.trials.checker.agreed_values import (
 )
 from kcluster.tools.trials.checker.batches import Batching
 from kcluster.tools.trials.checker.results import (
+    STATE,
     Fingerprint,
     ResultRecord,
     Results,
@@ -45,7 +46,7 @@ from kcluster.tools.trials.checker.results import (
     shorten,
     varying_fields,
 )
-from kcluster.tools.trials.checker.tables import TABLE, Database, is_in_database, is_table
+from kcluster.tools.trials.checker.tables import Database
 
 FIELDS_NAMED: Final = 8
 FIELDS_CONTRASTED: Final = 2
@@ -71,7 +72,7 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     varying: list[str]
     agreed: AgreedValues = AgreedValues()
     """What is compared of the fields that vary."""
-    by_last_value: bool
+    by_last_value: bool = False
     has_order: bool = False
     """Whether the order of the results of each key is compared."""
     trends: dict[str, int] = {}
@@ -94,6 +95,11 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """The fields of the table that `--ignore` names."""
     key: list[str] = []
     """The fields of a unique key of the table, if one can be compared."""
+
+    @property
+    def is_in_database(self) -> bool:
+        """Whether the output is a table or the state, whose changes the brokers do not see."""
+        return self.database is not None or self.name == STATE
 
     def results_in(self, by_output: Results) -> list[ResultRecord]:
         """Return the results that a run has in this output, with one for each element of a
@@ -123,7 +129,7 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True, dict=True):
 
     def fingerprint_of_value(self, result: ResultRecord) -> Fingerprint:
         """Return the fingerprint without the key and the headers."""
-        if is_table(self.name):
+        if self.database:
             return self.fingerprint(result)
         fields = self.compared_fields(result)
         return fingerprint_of(item for item in fields if item[0].startswith("value"))
@@ -266,6 +272,7 @@ def infer_expected_output(
     may_have_order: bool,
     ignored: Set[str] = frozenset(),
     initial_rows: Sequence[ResultRecord] = (),
+    database: Database | None = None,
 ) -> ExpectedOutput:
     """Work out from the runs without faults which fields of an output to compare, and how.
 
@@ -282,7 +289,7 @@ def infer_expected_output(
             name for result in runs[0] for name in result.fields if name not in varying
         )
         return ExpectedOutput(
-            name=name, results=runs[0], stable=stable, varying=sorted(varying), by_last_value=False
+            name=name, results=runs[0], stable=stable, varying=sorted(varying), database=database
         )
 
     def with_agreed_values(
@@ -338,9 +345,10 @@ def _hint_for_differing_runs(output: ExpectedOutput, runs: Sequence[list[ResultR
             " in other results, as a serial id does"
         )
     hint = "--settle 30s if results come late"
-    if is_table(output.name):
-        return f"{hint}, or --ignore {shlex.quote(output.name.removeprefix(TABLE))} to leave it out"
-    if is_in_database(output.name):
+    if output.database:
+        table = output.database.rules[output.name].table
+        return f"{hint}, or --ignore {shlex.quote(table.name)} to leave it out"
+    if output.name == STATE:
         return f"{hint}, or a command for --state that prints only what the input decides"
     return (
         f"{hint}, --last-value TOPIC if they are totals, or --results TOPIC to compare only that"
@@ -455,7 +463,7 @@ def _runs_agree(output: ExpectedOutput, runs: Sequence[list[ResultRecord]]) -> b
             return False
     values = {output.fingerprint_of_value(result) for result in output.results}
     is_empty = len(values) == 1 and any(field.startswith("value") for field in output.varying)
-    return (is_table(output.name) or not is_empty) and _have_equal_results(output, runs)
+    return (bool(output.database) or not is_empty) and _have_equal_results(output, runs)
 
 
 def _have_equal_results(output: ExpectedOutput, runs: Sequence[list[ResultRecord]]) -> bool:

@@ -317,3 +317,7 @@ class Histories(msgspec.Struct, kw_only=True):
     problem: Problem | None = None
     changed_source_tables: list[str] = []
     """See `Report.changed_source_tables`."""
+
+    @property
+    def all_runs(self) -> list[History]:
+        return [*self.references, *self.trials, *self.discarded]

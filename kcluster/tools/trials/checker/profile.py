@@ -37,12 +37,10 @@ from kcluster.tools.trials.checker.history import (
 from kcluster.tools.trials.checker.options import CheckOptions, Line
 from kcluster.tools.trials.checker.results import STATE, Results
 from kcluster.tools.trials.checker.tables import (
-    TABLE,
     Database,
-    is_in_database,
     is_key_of,
-    is_table,
     learn_database,
+    output_of_table,
     removed_rows,
 )
 from kcluster.tools.trials.checker.waiting import Pace, Progress
@@ -97,7 +95,7 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def database_outputs(self) -> set[str]:
         """The state and the tables. As the target of a trial, STATE stands for all of them."""
-        return {output.name for output in self.outputs if is_in_database(output.name)}
+        return {output.name for output in self.outputs if output.is_in_database}
 
     @property
     def dependencies_with_points(self) -> list[Target]:
@@ -261,7 +259,7 @@ def _usual_letters(options: CheckOptions, reference: History) -> dict[str, set[L
     tables = {
         output: rows
         for output, rows in reference.results.items()
-        if is_table(output) and _may_be_table_of_letters(output, reference, options)
+        if output in reference.tables and _may_be_table_of_letters(output, reference, options)
     }
     usual = {}
     for output, letters in (reference.dead_letters | tables).items():
@@ -281,7 +279,7 @@ def dirty_database_error() -> Unhealthy:
 
 
 def _can_hide_losses(output: ExpectedOutput, options: CheckOptions) -> bool:
-    has_few_rows = is_in_database(output.name) and len(output.results) < len(options.inputs)
+    has_few_rows = output.is_in_database and len(output.results) < len(options.inputs)
     is_overwritten = output.by_last_value or bool(output.trends) or has_few_rows
     has_equal_elements = output.if_batched and not output.if_batched.has_distinct_results
     return is_overwritten or not output.has_distinct_results or bool(has_equal_elements)
@@ -300,7 +298,7 @@ def _expected_outputs(options: CheckOptions, references: Sequence[History]) -> l
     database = learn_database(tables, all_results, early_results(first), ignored)
     outputs = []
     for name in names:
-        if is_table(name):
+        if name in tables:
             output = _expected_table(name, database, references, ignored)
         else:
             output = _expected_output(name, options, references, ignored)
@@ -315,9 +313,7 @@ def why_table_is_left_out(
 ) -> Literal["ignored", "no-input"] | None:
     """Return None for an output that is compared. A tool for migrations fills its table at the
     program's start, with times and durations that may be equal in the references by chance."""
-    if not is_table(output):
-        return None
-    if output.removeprefix(TABLE) in options.ignore:
+    if output in map(output_of_table, options.ignore):
         return "ignored"
     is_unchanged = all(
         output in run.tables_at_start
@@ -340,14 +336,11 @@ def _expected_table(
         may_have_order=False,
         ignored=ignored,
         initial_rows=initial_rows,
+        database=database,
     )
     rules = database.rules[name]
-    output = replace(
-        output,
-        varying=sorted({*output.varying, *rules.own_ids}),
-        database=database,
-        ignored=frozenset(ignored),
-    )
+    varying = sorted({*output.varying, *rules.own_ids})
+    output = replace(output, varying=varying, ignored=frozenset(ignored))
     output = output.with_initial_rows(initial_rows)
     keys = [
         key
@@ -422,7 +415,7 @@ def _with_learned_row_trends(
 ) -> ExpectedOutput:
     if output.by_last_value:
         return with_row_trends(output, [output.results_in(references[0].results)])
-    if not is_in_database(output.name):
+    if not output.is_in_database:
         return output
     by_portion = sorted(references, key=lambda run: len(run.events_of(InputGiven)[0].lines))
     return with_row_trends(output, [output.results_in(early_results(run)) for run in by_portion])

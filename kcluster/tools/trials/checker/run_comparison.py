@@ -46,7 +46,7 @@ from kcluster.tools.trials.checker.results import (
     last_values,
     words_of,
 )
-from kcluster.tools.trials.checker.tables import is_in_database, removed_rows
+from kcluster.tools.trials.checker.tables import removed_rows
 from kcluster.tools.trials.checker.waiting import Completeness
 
 
@@ -204,7 +204,7 @@ class RunComparison:
 
     def _removes_rows(self, output: ExpectedOutput) -> bool:
         """Whether a reference has had a row in a database that it lacks at its end."""
-        return is_in_database(output.name) and any(
+        return output.is_in_database and any(
             output.subtract(output.results_in(early_results(run)), output.results_in(run.results))
             for run in whole_references(self._references)
         )

@@ -17,10 +17,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.tools.trials.checker.results import STATE, ResultRecord, Results, varying_fields
-
-TABLE: Final = "table "
-"""The name of a table's output begins with this text, which the name of no topic does."""
+from kcluster.tools.trials.checker.results import ResultRecord, Results, varying_fields
 
 FOREIGN_KEYS_MAX: Final = 4
 """A row is identified through at most this many foreign keys in a row, which may form a cycle."""
@@ -28,13 +25,9 @@ READINGS_KEPT: Final = 32
 """One comparison asks many times for the rows of the same run and the same references."""
 
 
-def is_table(output: str) -> bool:
-    return output.startswith(TABLE)
-
-
-def is_in_database(output: str) -> bool:
-    """Whether the output is a table or the state, whose changes the brokers do not see."""
-    return output == STATE or is_table(output)
+def output_of_table(name: str) -> str:
+    """Return the name of a table's output. No topic can have it, because it contains a space."""
+    return f"table {name}"
 
 
 class ForeignKey(msgspec.Struct, frozen=True):
@@ -58,7 +51,7 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def output(self) -> str:
-        return TABLE + self.name
+        return output_of_table(self.name)
 
     def fields_of(self, columns: Iterable[str]) -> list[str]:
         return [f"{self.name}.{column}" for column in columns]
@@ -164,7 +157,7 @@ class _Ids:
                 texts[field] = None
         for key in rules.table.foreign_keys:
             fields = rules.table.fields_of(key.columns)
-            target_rules = self._rules.get(TABLE + key.table)
+            target_rules = self._rules.get(output_of_table(key.table))
             if target_rules is None or rules.ids.isdisjoint(fields):
                 continue
             target = target_rules.table

@@ -16,7 +16,6 @@ from kcluster.tools.trials.checker.history import (
     CommitExtent,
     FaultEnded,
     Histories,
-    History,
     Problem,
 )
 from kcluster.tools.trials.checker.libraries import describe_clients, identify_clients
@@ -29,7 +28,6 @@ from kcluster.tools.trials.checker.profile import (
 )
 from kcluster.tools.trials.checker.results import FindingKind
 from kcluster.tools.trials.checker.scenarios import NAMES, Trial
-from kcluster.tools.trials.checker.tables import is_table
 from kcluster.tools.trials.report import (
     DependencyReport,
     OutputReport,
@@ -181,12 +179,11 @@ def _describe_program(
 
     `passed` are the trials whose results were compared.
     """
-    all_runs = [*histories.references, *histories.trials, *histories.discarded]
     report = Report(
         verdict="incomplete",
         expect=histories.options.expect,
         program=[],
-        refused_requests=refusals.describe_refusals(refusals.refused_requests(all_runs)),
+        refused_requests=refusals.describe_refusals(refusals.refused_requests(histories.all_runs)),
     )
     if profile is None:
         return report
@@ -204,11 +201,12 @@ def _describe_program(
             has_order=output.has_order,
             is_distinct=output.has_distinct_results,
             failed_in=failed_in(output.name),
+            is_in_database=output.is_in_database,
         )
         for output in profile.outputs
     ]
     first = profile.first
-    uncompared = [*_uncompared_topics(all_runs, profile), *_uncompared_tables(histories, profile)]
+    uncompared = list(_uncompared_outputs(histories, profile))
     return replace(
         report,
         groups=first.groups,
@@ -225,11 +223,13 @@ def _describe_program(
     )
 
 
-def _uncompared_topics(runs: Sequence[History], profile: Profile) -> Iterator[UncomparedTopic]:
-    """Yield each topic that the program has written to in any run, and that is not compared."""
+def _uncompared_outputs(histories: Histories, profile: Profile) -> Iterator[UncomparedTopic]:
+    """Yield each topic and then each table that any run has changed, and that is not compared."""
+    runs = histories.all_runs
+    compared = {output.name for output in profile.outputs}
     written = {topic for history in runs for topic in history.written}
     first = profile.first
-    for topic in sorted(written - {output.name for output in profile.outputs}):
+    for topic in sorted(written - compared):
         if topic in profile.options.lookups:
             yield UncomparedTopic(topic, "lookup")
         elif any(is_library_topic(topic, history) for history in runs):
@@ -240,12 +240,8 @@ def _uncompared_topics(runs: Sequence[History], profile: Profile) -> Iterator[Un
             yield UncomparedTopic(topic, "no-reference")
     for topic in sorted(first.unknown_topics - first.partition_counts.keys()):
         yield UncomparedTopic(topic, "missing")
-
-
-def _uncompared_tables(histories: Histories, profile: Profile) -> Iterator[UncomparedTopic]:
-    """Yield each table in which any run has left a change, and that is not compared."""
-    runs = [*histories.references, *histories.trials]
-    changed = {name for run in runs for name, rows in run.results.items() if rows}
-    for name in sorted(filter(is_table, changed - profile.database_outputs)):
+    judged = [*histories.references, *histories.trials]
+    changed = {name for run in judged for name, rows in run.results.items() if rows}
+    for name in sorted(changed - written - compared):  # Sinks and the state are always compared.
         reason = why_table_is_left_out(name, profile.options, histories.references[:2])
         yield UncomparedTopic(name, reason or "no-reference")

@@ -15,7 +15,6 @@ from kcluster.tools.trials.checker.fault_points import BREAK, REGISTRY
 from kcluster.tools.trials.checker.history import STOPPED
 from kcluster.tools.trials.checker.results import FindingKind
 from kcluster.tools.trials.checker.scenarios import Requirement
-from kcluster.tools.trials.checker.tables import is_in_database
 from kcluster.tools.trials.report import (
     OutputReport,
     PointReport,
@@ -171,7 +170,7 @@ def _output_topics(report: Report) -> list[OutputReport]:
     return [
         output
         for output in report.outputs
-        if output.name not in sinks and not is_in_database(output.name)
+        if output.name not in sinks and not output.is_in_database
     ]
 
 
@@ -196,7 +195,8 @@ def list_gaps(report: Report) -> list[str]:
     untried = [dependency.name for dependency in report.dependencies if not dependency.failed_in]
     gaps += [f"{name} was not tried" for name in untried]
     outputs = {output.name for output in report.outputs}
-    if any(map(is_in_database, outputs)) and not set(failed) - {*outputs, REGISTRY}:
+    has_database = any(output.is_in_database for output in report.outputs)
+    if has_database and not set(failed) - {*outputs, REGISTRY}:
         gaps.append("the database never failed")
     else:
         other = "other database or" if failed else "database or other"

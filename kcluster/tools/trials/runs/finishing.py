@@ -15,7 +15,6 @@ from kcluster.tools.trials.checker.history import Ended, History, NewResults, St
 from kcluster.tools.trials.checker.profile import Profile, result_topics
 from kcluster.tools.trials.checker.results import Results
 from kcluster.tools.trials.checker.run_comparison import RunComparison, Shortfall
-from kcluster.tools.trials.checker.tables import is_table
 from kcluster.tools.trials.checker.waiting import Completeness, Status, assess
 from kcluster.tools.trials.runs.run import ProgramRun, run_title
 
@@ -96,7 +95,7 @@ def read_dead_letters(run: ProgramRun, profile: Profile) -> Results:
     letters = {
         output: [row for row in rows if not row.is_removed]
         for output, rows in run.history.results.items()
-        if is_table(output) and output not in used
+        if output in run.results.tables.tables and output not in used
     }
     return letters | {
         topic: run.results.read_unconsumed(topic) for topic in dead_letter_topics(run, profile)

@@ -8,7 +8,6 @@ from collections.abc import Iterable
 from kcluster.cluster import Cluster
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.checker.results import STATE, ResultRecord, Results
-from kcluster.tools.trials.checker.tables import is_table
 from kcluster.tools.trials.plan import TrialPlan
 from kcluster.tools.trials.postgres.table_results import TableResults
 from kcluster.tools.trials.proxies.dependencies import DependencyRelays
@@ -53,14 +52,13 @@ class RunResults:
         """Return the results of these outputs, and always those of all tables, because their rows
         point to each other. `timeout_s` limits the reading of a database. Raises Unhealthy."""
         timeout_s = timeout_s or self._plan.timeout
-        names = [name for name in outputs if not is_table(name)]
-        results = {name: self._read_output(name, timeout_s) for name in names}
+        results = {name: self._read_output(name, timeout_s) for name in outputs}
         return results | self.tables.read(timeout_s)
 
     def read_so_far(self, outputs: Iterable[str], timeout_s: float = 0) -> Results:
         """Like `read`, for a program that may not have created its tables yet."""
         timeout_s = timeout_s or self._plan.timeout
-        results: Results = {name: [] for name in outputs if not is_table(name)}
+        results: Results = {name: [] for name in outputs}
         for name in results:
             with contextlib.suppress(Unhealthy):
                 results[name] = self._read_output(name, timeout_s)
@@ -79,7 +77,7 @@ class RunResults:
 
     def _read_output(self, output: str, timeout_s: float) -> list[ResultRecord]:
         """Return the committed records of a topic, in the order of each partition, the requests to
-        an HTTP sink, or the state."""
+        an HTTP sink, or the state. Any other output, such as a table, has no results here."""
         if sink := self._dependencies.sinks.get(output):
             return [self._pool.share(output, result) for result in list(sink.results)]
         if output == STATE:

@@ -71,7 +71,10 @@ class TrialRunner:
         self._stop_s = stop_s
         self._has_loss = False
         self._references = setup.histories.references
-        self._locks: dict[object, threading.Lock] = {}
+        self._input_locks: dict[frozenset[Line], threading.Lock] = {}
+        self._question_locks: dict[Question, threading.Lock] = {}
+        self._first_loss_lock = threading.Lock()
+        self._trace_lock = threading.Lock()
         self._trace: Trace | None = None
         self._trials = [trial for key in scenario_ids for trial in trials_of(key, profile)]
         self._tasks = self._plan_tasks(scenario_ids)
@@ -139,7 +142,7 @@ class TrialRunner:
 
     def _results_without_faults(self, lines: Sequence[Line]) -> Results:
         """Return the results of a part of the input. Trials share the reference that has them."""
-        with self._locks.setdefault(frozenset(lines), threading.Lock()):
+        with self._input_locks.setdefault(frozenset(lines), threading.Lock()):
             reference = find_reference(self._references, lines)
             if reference is None:
                 reference = run_reference(self._setup, self._profile.pace, lines=lines)
@@ -148,7 +151,7 @@ class TrialRunner:
 
     def _ask(self, question: Question) -> None:
         """Make the reference that answers this question. Trials share it."""
-        with self._locks.setdefault(question, threading.Lock()):
+        with self._question_locks.setdefault(question, threading.Lock()):
             if find_answer(self._references, question) is None:
                 self._references.append(ask_program(self._setup, self._profile, question))
 
@@ -204,7 +207,7 @@ class TrialRunner:
                 self._results_without_faults(lines)
             while question := self._open_question(history):
                 self._ask(question)
-            with self._locks.setdefault(self._confirm, threading.Lock()):
+            with self._first_loss_lock:
                 if self._may_have_first_loss(history):
                     self._confirm([*self._setup.histories.trials, history])
                     self._has_loss |= self._shows_loss(history)
@@ -279,7 +282,7 @@ class TrialRunner:
     def _traced(self) -> Trace:
         """Return the fault points. The first sweep learns them, and the others wait for that."""
         gaps = self._setup.histories.point_gaps
-        with self._locks.setdefault(Trace, threading.Lock()):
+        with self._trace_lock:
             if self._trace is not None:
                 return self._trace
             if not self._is_stopped:
