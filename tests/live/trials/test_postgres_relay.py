@@ -13,10 +13,10 @@ import psycopg
 import pytest
 from psycopg.pq import TransactionStatus
 
-from kcluster.tools.trials.checker.fault_points import FaultPoint, Target, TargetKind
+from kcluster.tools.trials.checker.fault_points import Failure, FaultPoint, Target, TargetKind
 from kcluster.tools.trials.dependency_addresses import parse_address
 from kcluster.tools.trials.postgres.redirect import DatabaseRedirect
-from kcluster.tools.trials.proxies.relay import RelayFailure, TcpRelay
+from kcluster.tools.trials.proxies.relay import TcpRelay
 from kcluster.tools.trials.proxies.request_selector import RequestSelector
 from kcluster.tools.trials.request_shapes.postgres_statements import read_statement
 from tests.support.live.servers import installed
@@ -138,7 +138,7 @@ def failing(relay: TcpRelay, text: str, *, occurrence: int = 1, is_repeated: boo
         occurrence=occurrence,
     )
     selector = RequestSelector(point, is_repeated=is_repeated)
-    return relay.inject_failure(RelayFailure.SQL_ERROR, selector=selector)
+    return relay.inject_failure(Failure.DEADLOCK, selector=selector)
 
 
 def store_with_simple_queries(connection: psycopg.Connection) -> None:

@@ -16,11 +16,11 @@ import pytest
 from kcluster.basics import open_files
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials import dependency_addresses
-from kcluster.tools.trials.checker.fault_points import FaultPoint, Target, TargetKind
+from kcluster.tools.trials.checker.fault_points import Failure, FaultPoint, Target, TargetKind
 from kcluster.tools.trials.proxies import http_sink
 from kcluster.tools.trials.proxies import relay as relay_module
 from kcluster.tools.trials.proxies.http_sink import HttpSink
-from kcluster.tools.trials.proxies.relay import RelayFailure, TcpRelay
+from kcluster.tools.trials.proxies.relay import TcpRelay
 from kcluster.tools.trials.proxies.request_selector import RequestSelector
 from tests.support.waiting import wait_until
 
@@ -71,7 +71,7 @@ def test_a_connection_that_would_use_up_the_descriptors_is_reset(relay, send, mo
 
 
 def test_held_requests_are_forwarded_at_the_end_or_dropped(relay, sink, send) -> None:
-    with relay.inject_failure(RelayFailure.HOLD):
+    with relay.inject_failure(Failure.HOLD):
         first = send("1")
         wait_until(lambda: relay.hit_count == 1)
         second = send("2")
@@ -88,10 +88,10 @@ def test_held_requests_are_forwarded_at_the_end_or_dropped(relay, sink, send) ->
 @pytest.mark.parametrize(
     ("failure", "stored"),
     [
-        (RelayFailure.RESET, ["1", "3"]),
-        (RelayFailure.HOLD, ["1", "3"]),
-        (RelayFailure.LOSE_RESPONSE, ["1", "2", "3"]),
-        (RelayFailure.HOLD_RESPONSE, ["1", "2", "3"]),
+        (Failure.REFUSE, ["1", "3"]),
+        (Failure.DROP, ["1", "3"]),
+        (Failure.LOSE_RESPONSE, ["1", "2", "3"]),
+        (Failure.HOLD_RESPONSE, ["1", "2", "3"]),
     ],
 )
 def test_one_request_fails_while_all_others_work(relay, sink, send, failure, stored) -> None:
@@ -111,9 +111,8 @@ def test_one_request_fails_while_all_others_work(relay, sink, send, failure, sto
             status(send("3", target="POST /a", on=other)),
             status(send("", target="GET /")),
         ) == (200, 200)
-        relay.reset_connections(only_held=True)
-        with pytest.raises(ConnectionError):
-            status(failing)
+    with pytest.raises(ConnectionError):
+        status(failing)
     assert (bodies(sink)[2:], relay.hit_count) == (stored, 1)
     assert relay.has_abandoned_request is ("2" not in stored)
     assert status(send("2", target="PUT /b")) == 200
@@ -123,7 +122,7 @@ def test_one_request_fails_while_all_others_work(relay, sink, send, failure, sto
 def test_a_refusal_resets_old_connections_and_then_refuses_new_ones(relay, sink, send) -> None:
     old = send("1")
     assert status(old) == 200
-    with relay.inject_failure(RelayFailure.RESET):
+    with relay.inject_failure(Failure.REFUSE):
         with pytest.raises(ConnectionError):
             status(send("2", on=old))
         with pytest.raises(OSError, match=r"refused|timed out"):  # macOS does not respond.
@@ -133,7 +132,7 @@ def test_a_refusal_resets_old_connections_and_then_refuses_new_ones(relay, sink,
 
 
 def test_the_relay_listens_again_although_it_could_not_keep_its_port(relay, send, monkeypatch):
-    with relay.inject_failure(RelayFailure.RESET), monkeypatch.context() as patches:
+    with relay.inject_failure(Failure.REFUSE), monkeypatch.context() as patches:
         bind = Mock(side_effect=OSError)
         patches.setattr(relay_module, "_bind_loopback_sockets", bind)
         with pytest.raises(ConnectionError):
@@ -143,13 +142,13 @@ def test_the_relay_listens_again_although_it_could_not_keep_its_port(relay, send
 
 
 def test_a_large_request_gets_its_503(relay, sink, send) -> None:
-    with relay.inject_failure(RelayFailure.UNAVAILABLE):
+    with relay.inject_failure(Failure.UNAVAILABLE):
         assert status(send("1" * 10_000_000)) == 503
     assert (relay.hit_count, sink.results) == (1, [])
 
 
 def test_the_response_that_is_lost_is_the_first_that_is_due(relay, sink, send) -> None:
-    with relay.inject_failure(RelayFailure.LOSE_RESPONSE, lambda: len(sink.results) > 1):
+    with relay.inject_failure(Failure.LOSE_RESPONSE, lambda: len(sink.results) > 1):
         assert status(send("1")) == 200
         with pytest.raises(ConnectionError):
             status(send("2"))
@@ -270,7 +269,7 @@ def test_only_requests_that_differ_count_as_new(relay, send) -> None:
 
 def test_many_equal_requests_are_not_all_followed_by_a_look_at_the_results(relay, sink, send):
     has_committed = Mock(side_effect=lambda: len(sink.results) > 160)
-    with relay.inject_failure(RelayFailure.LOSE_RESPONSE, has_committed):
+    with relay.inject_failure(Failure.LOSE_RESPONSE, has_committed):
         for number in range(160):
             assert status(send(None, target=f"POST /insert/{number}")) == 200
         with pytest.raises(ConnectionError):

@@ -8,7 +8,7 @@ I/O errors like that (sqlite.org/testing.html, "I/O Error Testing").
 from __future__ import annotations
 
 import enum
-from typing import Final
+from typing import Final, Self
 
 import msgspec
 
@@ -101,23 +101,52 @@ class FaultPoint(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"{self.name}, {place}," if self.name else place
 
 
+class Failure(enum.Enum):
+    """What a broker or a relay does to requests. The value says it of a dependency, in the timeline
+    of a run."""
+
+    DROP = "its requests to {} get no response, and are not forwarded"
+    HOLD = "its requests to {} wait"
+    REFUSE = "its requests to {} are reset, and new connections are refused"
+    UNAVAILABLE = "its requests to {} get the status 503"
+    LOSE_RESPONSE = "a request to {} takes effect, and its connection is reset"
+    HOLD_RESPONSE = "a request to {} takes effect, and its response waits"
+    DEADLOCK = "a statement to {} gets a deadlock error"
+
+    @property
+    def is_of_response(self) -> bool:
+        return self in (Failure.LOSE_RESPONSE, Failure.HOLD_RESPONSE)
+
+    @property
+    def never_responds(self) -> bool:
+        return self in (Failure.DROP, Failure.HOLD_RESPONSE)
+
+
 class PointFailure(enum.StrEnum):
     """What happens at a fault point. The value is what the report says of the request."""
 
-    ONCE = "failed once"
-    ALWAYS = "failed each time"
-    UNAVAILABLE = "got the status 503 each time"
-    RESPONSE_LOST = "lost its response"
-    KILL_BEFORE = "waited, and the program was killed"
-    KILL_AFTER = "took effect, and the program was killed"
-    SQL_ERROR_ONCE = "got a deadlock error once"
-    SQL_ERROR_ALWAYS = "got a deadlock error each time"
+    effect: Failure
+
+    ONCE = "failed once", Failure.REFUSE
+    ALWAYS = "failed each time", Failure.REFUSE
+    UNAVAILABLE = "got the status 503 each time", Failure.UNAVAILABLE
+    RESPONSE_LOST = "lost its response", Failure.LOSE_RESPONSE
+    KILL_BEFORE = "waited, and the program was killed", Failure.DROP
+    KILL_AFTER = "took effect, and the program was killed", Failure.HOLD_RESPONSE
+    SQL_ERROR_ONCE = "got a deadlock error once", Failure.DEADLOCK
+    SQL_ERROR_ALWAYS = "got a deadlock error each time", Failure.DEADLOCK
+
+    def __new__(cls, text: str, effect: Failure) -> Self:
+        member = str.__new__(cls, text)
+        member._value_ = text
+        member.effect = effect
+        return member
 
     @property
     def is_sql_error(self) -> bool:
         """Whether a statement gets an error that aborts its transaction, on a connection that stays
         healthy."""
-        return self in (PointFailure.SQL_ERROR_ONCE, PointFailure.SQL_ERROR_ALWAYS)
+        return self.effect is Failure.DEADLOCK
 
     @property
     def is_lasting(self) -> bool:
@@ -128,12 +157,8 @@ class PointFailure(enum.StrEnum):
         )
 
     @property
-    def takes_effect(self) -> bool:
-        return self in (PointFailure.RESPONSE_LOST, PointFailure.KILL_AFTER)
-
-    @property
     def kills(self) -> bool:
-        return self in (PointFailure.KILL_BEFORE, PointFailure.KILL_AFTER)
+        return self.effect.never_responds
 
 
 class PointFault(msgspec.Struct, frozen=True):

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import enum
 import errno
 import math
 import re
@@ -26,6 +25,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from kcluster.basics import open_files
+from kcluster.tools.trials.checker.fault_points import Failure
 from kcluster.tools.trials.dependency_addresses import LOOPBACK, DependencyAddress
 from kcluster.tools.trials.postgres.redirect import (
     DatabaseRedirect,
@@ -56,24 +56,6 @@ _UNAVAILABLE: Final = (
 )
 
 
-class RelayFailure(enum.Enum):
-    HOLD = enum.auto()
-    """Requests wait in the relay."""
-    RESET = enum.auto()
-    """The next request of each connection is reset. After the first reset, the port refuses
-    connections, because clients such as ioredis begin to count their retries anew when they have
-    connected."""
-    UNAVAILABLE = enum.auto()
-    """Requests get the HTTP status 503."""
-    LOSE_RESPONSE = enum.auto()
-    """Once, all connections are reset in place of a response."""
-    HOLD_RESPONSE = enum.auto()
-    """Requests are forwarded, and their responses wait in the relay."""
-    SQL_ERROR = enum.auto()
-    """A statement of PostgreSQL gets an error, and its connection stays healthy. This failure needs
-    a selector, which then picks among statements and not among requests."""
-
-
 class _Link(msgspec.Struct):
     """What the two directions of one connection share."""
 
@@ -81,7 +63,7 @@ class _Link(msgspec.Struct):
     redirector: Redirector | None
     sql_errors: SqlErrorInjector
     shapes: ShapeReader = msgspec.field(default_factory=ShapeReader)
-    response_failure: RelayFailure | None = None
+    response_failure: Failure | None = None
     """The failure of the next response, if a selector has picked its request."""
     may_be_due: bool = True
     """Whether `is_due` is asked for the responses to the last request."""
@@ -125,7 +107,7 @@ class TcpRelay:
         """Whether a connection was reset because of the limit of open files."""
         self._redirect = redirect
         self._has_connected = False
-        self._failure: RelayFailure | None = None
+        self._failure: Failure | None = None
         self._is_due: Callable[[], bool] | None = None
         self._selector: RequestSelector | None = None
         self._failed_digest: int | None = None
@@ -173,7 +155,7 @@ class TcpRelay:
     @contextlib.contextmanager
     def inject_failure(
         self,
-        failure: RelayFailure,
+        failure: Failure,
         is_due: Callable[[], bool] | None = None,
         *,
         selector: RequestSelector | None = None,
@@ -182,7 +164,8 @@ class TcpRelay:
 
         For a failure of responses, a response waits until `is_due` has said whether it fails; see
         ALWAYS_ASKED. Without `is_due`, the first response fails. With a `selector`, only the
-        requests that the selector picks fail, and only their connections.
+        requests that the selector picks fail, and only their connections. An SQL error needs a
+        selector, which then picks among statements.
         """
         self.hit_count = 0
         self._failed_digest = None
@@ -193,6 +176,8 @@ class TcpRelay:
         self._failure = failure
         try:
             yield
+            if failure.never_responds:
+                self.reset_connections(only_held=True)
         finally:
             self.end_failure()
 
@@ -239,7 +224,9 @@ class TcpRelay:
 
     @property
     def _refuses_all(self) -> bool:
-        return self._failure is RelayFailure.RESET and self._selector is None
+        """After the first reset, the port refuses connections, because clients such as ioredis
+        begin to count their retries anew when they have connected."""
+        return self._failure is Failure.REFUSE and self._selector is None
 
     async def _serve_connection(
         self, requests: asyncio.StreamReader, client: asyncio.StreamWriter
@@ -333,20 +320,20 @@ class TcpRelay:
         if len(self._watched_statements) < WATCHED_MAX:
             self._watched_statements.append(statement)
         self._undone_statements.discard(statement.digest)
-        if self._failure is not RelayFailure.SQL_ERROR:
+        if self._failure is not Failure.DEADLOCK:
             return False
         assert self._selector is not None
         return self._selector.selects(statement, content) and statement.can_fail
 
-    def _failure_of(self, shape: RequestShape | None, chunk: bytes) -> RelayFailure | None:
+    def _failure_of(self, shape: RequestShape | None, chunk: bytes) -> Failure | None:
         """Return the failure that applies to a chunk that the program has sent."""
-        if self._failure is RelayFailure.SQL_ERROR:
+        if self._failure is Failure.DEADLOCK:
             return None
         if self._failure is None or self._selector is None:
             return self._failure
         if not (shape and self._selector.selects(shape, chunk)):
             return None
-        if self._failure not in (RelayFailure.LOSE_RESPONSE, RelayFailure.HOLD_RESPONSE):
+        if not self._failure.is_of_response:
             self._failed_digest = shape.digest
         return self._failure
 
@@ -365,20 +352,20 @@ class TcpRelay:
             self.is_http |= is_first and bool(_HTTP_REQUEST.match(chunk))
             is_first = False
             failure = self._failure_of(self._note_request(link, chunk), chunk)
-            if failure in (RelayFailure.LOSE_RESPONSE, RelayFailure.HOLD_RESPONSE):
+            if failure and failure.is_of_response:
                 link.response_failure = failure if self._selector else None
             elif failure:
                 self.hit_count += 1
                 self._undone_statements |= link.sql_errors.open_writes
-            if failure is RelayFailure.HOLD:
+            if failure in (Failure.HOLD, Failure.DROP):
                 await self._hold(link)
-            elif failure is RelayFailure.UNAVAILABLE and _HTTP_REQUEST.match(chunk):
+            elif failure is Failure.UNAVAILABLE and _HTTP_REQUEST.match(chunk):
                 client.write(_UNAVAILABLE)
                 # A client may read the response only when it has sent its whole body.
                 while await requests.read(CHUNK_BYTES):
                     pass
                 break
-            elif failure in (RelayFailure.RESET, RelayFailure.UNAVAILABLE):
+            elif failure in (Failure.REFUSE, Failure.UNAVAILABLE):
                 raise _ResetConnection
             if link.redirector:
                 chunk = self._apply_redirect(link.redirector, chunk, client)
@@ -404,7 +391,7 @@ class TcpRelay:
             client.write(redirected.to_client)
         return redirected.to_server
 
-    async def _is_response_due(self, link: _Link, failure: RelayFailure) -> bool:
+    async def _is_response_due(self, link: _Link, failure: Failure) -> bool:
         """Whether this failure applies to any response now, and not only to a selected one."""
         if self._failure is not failure or self._selector is not None:
             return False
@@ -418,15 +405,15 @@ class TcpRelay:
             self.is_opaque |= link.shapes.is_opaque
             failure = link.response_failure
             link.response_failure = None
-            if await self._is_response_due(link, RelayFailure.HOLD_RESPONSE):
-                failure = RelayFailure.HOLD_RESPONSE
+            if await self._is_response_due(link, Failure.HOLD_RESPONSE):
+                failure = Failure.HOLD_RESPONSE
             if failure and failure is self._failure:
                 self.hit_count += 1
-                if failure is RelayFailure.LOSE_RESPONSE:
+                if failure is Failure.LOSE_RESPONSE:
                     raise _ResetConnection
                 await self._hold(link)
             async with self._deciding:
-                if await self._is_response_due(link, RelayFailure.LOSE_RESPONSE):
+                if await self._is_response_due(link, Failure.LOSE_RESPONSE):
                     # The response to the write may come on another connection.
                     self._failure = None
                     self.hit_count = len(self._connections)

@@ -15,6 +15,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from kcluster.tools.trials.checker.fault_points import Failure
 from kcluster.tools.trials.checker.history import History
 from kcluster.tools.trials.checker.profile import Profile
 from kcluster.tools.trials.runs.finishing import finish_run
@@ -23,7 +24,6 @@ from kcluster.tools.trials.runs.shared_setup import SharedSetup
 from kcluster.tools.trials.scenario_steps import kafka_faults, operations, target_faults
 from kcluster.tools.trials.scenario_steps.context import TrialContext
 from kcluster.tools.trials.scenario_steps.target_faults import GRACE_S, STILL_HELD_S
-from kcluster.tools.trials.scenario_steps.targets import Failure
 from kcluster.tools.trials.scheduling.trial_planning import InputPhases
 
 STEPS: Final[dict[str, Callable[[TrialContext], None]]] = {

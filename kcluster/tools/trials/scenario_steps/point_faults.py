@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Iterator
-from typing import Any, Final
+from typing import Final
 
 from kcluster.tools.trials.checker.fault_points import COORDINATORS, PointFailure, PointFault
 from kcluster.tools.trials.checker.history import FaultBegan, FaultEnded
 from kcluster.tools.trials.checker.run_comparison import RunComparison
-from kcluster.tools.trials.proxies.relay import RelayFailure
 from kcluster.tools.trials.proxies.request_selector import RequestSelector
 from kcluster.tools.trials.runs.finishing import read_dead_letters
 from kcluster.tools.trials.scenario_steps.context import (
@@ -19,6 +18,7 @@ from kcluster.tools.trials.scenario_steps.context import (
     inject_faults,
     writers_of,
 )
+from kcluster.tools.trials.scenario_steps.targets import broker_fault_options
 
 KAFKA_ERRORS: Final = {
     "AddPartitionsToTxn": "TOPIC_AUTHORIZATION_FAILED",
@@ -30,17 +30,6 @@ KAFKA_ERRORS: Final = {
 }
 """The APIs that are fault points, each with an error that clients hand to the program and do not
 retry. Brokers send these when an ACL is missing (KIP-98, "Authorization")."""
-
-_RELAY_FAILURES: Final = {
-    PointFailure.ONCE: RelayFailure.RESET,
-    PointFailure.ALWAYS: RelayFailure.RESET,
-    PointFailure.UNAVAILABLE: RelayFailure.UNAVAILABLE,
-    PointFailure.RESPONSE_LOST: RelayFailure.LOSE_RESPONSE,
-    PointFailure.KILL_BEFORE: RelayFailure.HOLD,
-    PointFailure.KILL_AFTER: RelayFailure.HOLD_RESPONSE,
-    PointFailure.SQL_ERROR_ONCE: RelayFailure.SQL_ERROR,
-    PointFailure.SQL_ERROR_ALWAYS: RelayFailure.SQL_ERROR,
-}
 
 HitCounter = Callable[[], int]
 
@@ -89,24 +78,18 @@ def _fail_in_relay(context: TrialContext, fault: PointFault) -> Iterator[HitCoun
     relay = context.run.dependencies.relays[fault.point.target.name]
     is_repeated = fault.failure.is_lasting or fault.failure.kills
     selector = RequestSelector(fault.point, is_repeated=is_repeated)
-    with relay.inject_failure(_RELAY_FAILURES[fault.failure], selector=selector):
+    with relay.inject_failure(fault.failure.effect, selector=selector):
         yield lambda: relay.hit_count
         context.run.count_failed_requests(relay.hit_count)
-        relay.reset_connections(only_held=True)
 
 
 @contextlib.contextmanager
 def _fail_in_brokers(context: TrialContext, fault: PointFault) -> Iterator[HitCounter]:
     point = fault.point
-    error = KAFKA_ERRORS[point.name]
-    effects: dict[PointFailure, dict[str, Any]] = {
-        PointFailure.ONCE: {"error": error, "times": 1},
-        PointFailure.ALWAYS: {"error": error},
-        PointFailure.RESPONSE_LOST: {"after": True, "close": True, "times": 1},
-        PointFailure.KILL_BEFORE: {"no_answer": True},
-        PointFailure.KILL_AFTER: {"after": True, "no_answer": True},
-    }
-    options = {"api": point.name, "first": point.occurrence, **effects[fault.failure]}
+    options = broker_fault_options(fault.failure.effect, KAFKA_ERRORS[point.name])
+    options |= {"api": point.name, "first": point.occurrence}
+    if fault.failure is PointFailure.ONCE:
+        options["times"] = 1
     fault_options = [options]
     if point.target != COORDINATORS:
         topic = point.target.name

@@ -8,10 +8,11 @@ from typing import Final
 
 from kcluster.basics.clock import wall_ms
 from kcluster.errors import ApiError
+from kcluster.tools.trials.checker.fault_points import Failure
 from kcluster.tools.trials.checker.history import Killed, Rebalanced
 from kcluster.tools.trials.runs.run import ProgramRun, never
 from kcluster.tools.trials.scenario_steps.context import Patience, TrialContext
-from kcluster.tools.trials.scenario_steps.targets import Failure, FaultTarget, open_target
+from kcluster.tools.trials.scenario_steps.targets import FaultTarget, open_target
 
 REBALANCE_S: Final = 6
 """A member learns of a rebalance with its next heartbeat, within 3 s, or 5 s with KIP-848. A right

@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import abc
 import contextlib
-import enum
 import time
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from kcluster.cluster.faults import InjectedFault
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.checker.fault_points import REGISTRY, TargetKind
+from kcluster.tools.trials.checker.fault_points import REGISTRY, Failure, TargetKind
 from kcluster.tools.trials.checker.results import Results
-from kcluster.tools.trials.proxies.relay import RelayFailure
 from kcluster.tools.trials.runs.run import BLOCKED_STATE_S
 from kcluster.tools.trials.scenario_steps.break_and_repair import break_then_repair
 from kcluster.tools.trials.scenario_steps.context import (
@@ -22,24 +20,25 @@ from kcluster.tools.trials.scenario_steps.context import (
     count_hits,
 )
 
+__all__ = ["Failure", "FaultTarget", "RelayTarget", "broker_fault_options", "open_target"]
+
 LOCKED_MIN_S: Final = 2
 LOCKED_FACTOR: Final = 5
 """A read of a database that takes this many times as long as before, and at least LOCKED_MIN_S,
 waits for a lock of the program. The program cannot release it while its response is held."""
 
 
-class Failure(enum.Enum):
-    DROP = enum.auto()
-    """Requests get no response, and never take effect."""
-    HOLD = enum.auto()
-    """Requests wait until they are released."""
-    REFUSE = enum.auto()
-    UNAVAILABLE = enum.auto()
-    """Requests get the HTTP status 503."""
-    LOSE_RESPONSE = enum.auto()
-    """One request takes effect, and its connection ends without a response."""
-    HOLD_RESPONSE = enum.auto()
-    """One request to a dependency takes effect, and its response waits."""
+def broker_fault_options(failure: Failure, error: str) -> dict[str, Any]:
+    """Return the options with which a broker injects the failure. It refuses with `error`."""
+    match failure:
+        case Failure.REFUSE:
+            return {"error": error}
+        case Failure.HOLD:
+            return {"delay": UNTIL_HEALED_S}
+        case Failure.LOSE_RESPONSE:
+            return {"after": True, "close": True, "times": 1}
+    assert failure.never_responds
+    return {"after": failure.is_of_response, "no_answer": True}
 
 
 class FaultTarget(abc.ABC):
@@ -91,26 +90,21 @@ def open_target(context: TrialContext) -> FaultTarget:
 
 
 class _Topic(FaultTarget):
-    _EFFECTS: Final[dict[Failure, tuple[dict[str, Any], str]]] = {
-        Failure.DROP: ({"no_answer": True}, "its write to {} gets no response, and is not stored"),
-        Failure.HOLD: ({"delay": UNTIL_HEALED_S}, "its write to {} waits"),
-        Failure.REFUSE: (
-            {"error": "TOPIC_AUTHORIZATION_FAILED"},
-            "writes to {} fail with TOPIC_AUTHORIZATION_FAILED",
-        ),
-        Failure.LOSE_RESPONSE: (
-            {"after": True, "close": True, "times": 1},
-            "one write to {} is stored, but its response is lost",
-        ),
+    _ERROR: Final = "TOPIC_AUTHORIZATION_FAILED"
+    _NOTES: Final = {
+        Failure.DROP: "its write to {} gets no response, and is not stored",
+        Failure.HOLD: "its write to {} waits",
+        Failure.REFUSE: "writes to {} fail with " + _ERROR,
+        Failure.LOSE_RESPONSE: "one write to {} is stored, but its response is lost",
     }
     _faults: list[InjectedFault]
 
     @contextlib.contextmanager
     def fail(self, failure: Failure) -> Iterator[None]:
-        effect, text = self._EFFECTS[failure]
+        effect = broker_fault_options(failure, self._ERROR)
         with self._context.fail_output_writes(**effect) as self._faults:
             self._context.feed_until_write_fault(self._faults)
-            self._run.note(text.format(self._context.failing_partitions))
+            self._run.note(self._NOTES[failure].format(self._context.failing_partitions))
             yield
 
     def count_attempts(self) -> int:
@@ -141,27 +135,6 @@ class _Commits(FaultTarget):
 
 
 class RelayTarget(FaultTarget):
-    _EFFECTS: Final = {
-        Failure.DROP: (
-            RelayFailure.HOLD,
-            "its requests to {} get no response, and are not forwarded",
-        ),
-        Failure.HOLD: (RelayFailure.HOLD, "its requests to {} wait"),
-        Failure.REFUSE: (
-            RelayFailure.RESET,
-            "its requests to {} are reset, and new connections are refused",
-        ),
-        Failure.UNAVAILABLE: (RelayFailure.UNAVAILABLE, "its requests to {} get the status 503"),
-        Failure.LOSE_RESPONSE: (
-            RelayFailure.LOSE_RESPONSE,
-            "a request to {} takes effect, and its connection is reset",
-        ),
-        Failure.HOLD_RESPONSE: (
-            RelayFailure.HOLD_RESPONSE,
-            "a request to {} takes effect, and its response waits",
-        ),
-    }
-
     def __init__(self, context: TrialContext, name: str) -> None:
         """Restart the program if it is likely to have all responses in a cache."""
         super().__init__(context)
@@ -175,19 +148,15 @@ class RelayTarget(FaultTarget):
     @contextlib.contextmanager
     def fail(self, failure: Failure) -> Iterator[None]:
         run = self._run
-        relay_failure, text = self._EFFECTS[failure]
         self._failure = failure
-        is_of_response = failure in (Failure.LOSE_RESPONSE, Failure.HOLD_RESPONSE)
-        is_due = self._watch_results() if is_of_response else None
-        with self._relay.inject_failure(relay_failure, is_due):
+        is_due = self._watch_results() if failure.is_of_response else None
+        with self._relay.inject_failure(failure, is_due):
             run.send_input(self._context.phases.under)
-            reason = "no request reached the relay during the fault"
+            reason = "no request reached the proxy during the fault"
             self._context.await_fault(lambda: self._relay.hit_count, reason)
-            run.note(text.format(self._name))
+            run.note(failure.value.format(self._name))
             yield
             run.count_failed_requests(self.count_attempts())
-            if failure in (Failure.DROP, Failure.HOLD_RESPONSE):
-                self._relay.reset_connections(only_held=True)
 
     def _watch_results(self) -> Callable[[], bool] | None:
         """Return a function that says whether the results have changed since this call.

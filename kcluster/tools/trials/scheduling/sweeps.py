@@ -143,7 +143,7 @@ class SweepRunner:
 
     def run(self) -> None:
         for point in list(self._open.values()):
-            if self._sweep.failure.takes_effect and point.sends_data_later:
+            if self._sweep.failure.effect.is_of_response and point.sends_data_later:
                 text = "its data follows its first response, so nothing had taken effect"
                 self._leave_out_point(point, Abandoned(Obstacle.NOT_TRIGGERED, text))
         too_many = Abandoned(
