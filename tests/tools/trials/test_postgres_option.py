@@ -178,6 +178,8 @@ def test_a_server_on_another_machine_has_to_be_named(host: str, export) -> None:
         {"OTHER": "-Xmx1g -Dspring.flyway.url=jdbc:postgresql://localhost:5432/shop -ea"},
         {"OTHER": '{"dsn": "host=localhost dbname=shop"}'},
         {"DB_HOST": "localhost", "DB_NAME": "shop"},
+        {"DB_ADDR": "localhost", "DB_NAME": "shop"},
+        {"OTHER": "Driver={PostgreSQL Unicode};Server={localhost};Database={shop}"},
         {"OTHER_HOST": "localhost", "OTHER_PORT": "5432", "OTHER_NAME": "shop"},
         {"WRITE_URL": "postgresql://ann@localhost:5432", "WRITE_DB": "shop"},
     ],
@@ -198,6 +200,7 @@ def test_a_second_variable_with_the_database_is_refused(variables: dict, export)
         {"OTHER_HOST": "localhost", "OTHER_PORT": "8080", "OTHER_NAME": "shop"},
         {"ADMIN_URL": "postgresql://ann@localhost:5432", "POSTGRES_DB": "shop"},
         {"APP_HOST": "0.0.0.0", "APP_NAME": "shop"},
+        {"APP_ADDR": "0.0.0.0", "APP_NAME": "shop"},
         {"PGHOST": "localhost", "PGPORT": "5432", "PGDATABASE": "shop"},
     ],
 )

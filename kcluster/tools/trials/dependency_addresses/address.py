@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 import socket
+from collections.abc import Callable
 from typing import Final
 
 import msgspec
@@ -28,7 +29,7 @@ class AddressError(ValueError):
 
 def no_single_host_error() -> AddressError:
     return AddressError(
-        "it does not name exactly one host; a relay cannot stand for several, a file or a socket",
+        "it does not name exactly one host; a proxy cannot stand for several, a file or a socket",
         "one host and its port in the address, or --break and --repair for what has no host",
     )
 
@@ -63,6 +64,12 @@ class Password(msgspec.Struct, frozen=True):
     end: int
     forms: frozenset[str]
     """The forms into which a driver may turn the password, and which the driver may print."""
+
+    @classmethod
+    def before_host(cls, text: str, start: int, end: int, decode: Callable[[str], str]) -> Password:
+        """A driver such as libpq ends a password at its first @, and prints the rest as a host."""
+        written = text[start:end]
+        return cls(start, end, frozenset({written, decode(written), *written.split("@")}))
 
 
 class DependencyAddress(msgspec.Struct, frozen=True, kw_only=True):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -24,11 +23,9 @@ from kcluster.tools.trials.dependency_addresses.settings import (
     BRACED,
     HOST_KEYWORDS,
     Setting,
+    Settings,
     Syntax,
-    find_passwords,
-    read_server,
     unquote,
-    value_of,
 )
 
 
@@ -63,71 +60,63 @@ _STACK_EXCHANGE: Final = Syntax(
     password_hint="one host, and a password without a comma, which this syntax cannot express",
 )
 
+KEYWORD_STRING: Final = re.compile(r"[\w ]+=")
 _SEMICOLON_SEPARATOR: Final = re.compile(r";[\w ]+=|;$")
 _SQL_SERVER_KEYWORDS: Final = frozenset({"trustedconnection", "multipleactiveresultsets"})
 """Only SQL Server's drivers know these keywords. Other keywords, such as `Initial Catalog`, are
 also known to the drivers of MySQL or PostgreSQL."""
 
 
+def split_keywords(text: str) -> list[Settings]:
+    """Return the ways in which a list of keywords can be divided, the most likely one first. A
+    password may contain blanks and semicolons, but only the right syntax finds a host."""
+    driver = "" if KEYWORD_STRING.match(text) else text.partition(":")[0]
+    start = len(driver) + 1
+    if driver == "pgsql":  # PDO replaces all semicolons, and gives the string to libpq.
+        return [_LIBPQ.split(text.replace(";", " "), start)]
+    if driver:
+        return [(BRACED if driver in ("sqlsrv", "odbc") else _PDO).split(text, start)]
+    is_odbc = re.search(r"(?i)(^|;)\s*driver\s*=", text)
+    readings = [_LIBPQ.split(text), (BRACED if is_odbc else _ADO_NET).split(text)]
+    return readings[::-1] if _SEMICOLON_SEPARATOR.search(text) else readings
+
+
 def parse_keywords(text: str) -> DependencyAddress:
-    """Read a string whose settings are separated by blanks or by semicolons. A password may contain
-    either, but only the right syntax finds a host. Raises AddressError."""
-    has_semicolons = _SEMICOLON_SEPARATOR.search(text)
-    likely = _parse_ado_net if has_semicolons else _parse_libpq
-    other = _parse_libpq if has_semicolons else _parse_ado_net
+    """Read a string whose settings are separated by blanks or semicolons. Raises AddressError."""
+    likely, other = split_keywords(text)
     try:
-        return likely(text)
+        return _read_settings(likely)
     except AddressError:
         with contextlib.suppress(AddressError):
-            address = other(text)
+            address = _read_settings(other)
             if address.port or address.driver.default_port:
                 return address
         raise
 
 
-def split_postgres_keywords(text: str) -> list[Setting]:
-    """Return the settings of a string of libpq, Npgsql or PDO's driver pgsql. The list is empty
-    for a text in another syntax."""
-    if text.startswith("pgsql:"):
-        return _LIBPQ.split(text.replace(";", " "), len("pgsql:"))
-    if not re.match(r"[\w ]+=", text):
-        return []
-    with_blanks = _LIBPQ.split(text)
-    if not _SEMICOLON_SEPARATOR.search(text):
-        return with_blanks
-    # A password of libpq may contain a semicolon, but only the right syntax finds a whole host.
-    host = value_of(with_blanks, "host")
-    return with_blanks if host and ";" not in host else _ADO_NET.split(text)
+def _read_settings(settings: Settings) -> DependencyAddress:
+    settings.check_complete()
+    return _read_libpq(settings) if settings.syntax is _LIBPQ else _read_semicolons(settings)
 
 
-def _parse_libpq(text: str, start: int = 0) -> DependencyAddress:
-    settings = _LIBPQ.split(text, start)
-    _LIBPQ.check_complete(settings)
-    address = read_server(text, settings, _LIBPQ)
-    if any(
-        text.startswith("host", setting.start) and setting.keyword == "host" for setting in settings
-    ):
-        return replace(address, driver=LIBPQ, service=value_of(settings, "service"))
+def _read_libpq(settings: Settings) -> DependencyAddress:
+    address = settings.read_server()
+    hosts = [setting for setting in settings.items if setting.keyword == "host"]
+    if any(settings.text.startswith("host", host.start) for host in hosts):
+        return replace(address, driver=LIBPQ, service=settings.value_of("service"))
     return address  # libpq knows neither `Host` nor `server`.
 
 
-def _parse_ado_net(text: str) -> DependencyAddress:
-    is_odbc = re.search(r"(?i)(^|;)\s*driver\s*=", text)
-    return _parse_semicolons(text, 0, BRACED if is_odbc else _ADO_NET)
-
-
-def _parse_semicolons(text: str, start: int, syntax: Syntax) -> DependencyAddress:
-    settings = syntax.split(text, start)
-    syntax.check_complete(settings)
-    source = syntax.find(settings, {"datasource", "dbq"})
+def _read_semicolons(settings: Settings) -> DependencyAddress:
+    source = settings.find({"datasource", "dbq"})
     if source and re.search(r"/|^\(\s*desc", source.value, re.IGNORECASE):
-        return _read_oracle_setting(text, source, settings)
-    address = read_server(text, settings, syntax)
-    server = syntax.find(settings, HOST_KEYWORDS)
+        return _read_oracle_setting(source, settings)
+    address = settings.read_server()
+    server = settings.find(HOST_KEYWORDS)
     is_sql_server = (
         (server and server.value.lower().startswith("tcp:"))
-        or "sql server" in value_of(settings, "driver").lower()
-        or any(setting.keyword in _SQL_SERVER_KEYWORDS for setting in settings)
+        or "sql server" in settings.value_of("driver").lower()
+        or settings.has(*_SQL_SERVER_KEYWORDS)
     )
     return _as_sql_server(address) if is_sql_server else address
 
@@ -140,35 +129,27 @@ def _as_sql_server(address: DependencyAddress) -> DependencyAddress:
     return replace(address, driver=SQL_SERVER, edits=(Edit(host.start, host.end, "{host},{port}"),))
 
 
-def _read_oracle_setting(
-    text: str, source: Setting, settings: Sequence[Setting]
-) -> DependencyAddress:
-    start = text.find(source.value, source.value_start, source.end)
+def _read_oracle_setting(source: Setting, settings: Settings) -> DependencyAddress:
+    start = settings.text.find(source.value, source.value_start, source.end)
     if start < 0:
         raise no_single_host_error()
-    address = oracle.read_connect_identifier(text, start, start + len(source.value))
+    address = oracle.read_connect_identifier(settings.text, start, start + len(source.value))
     if not address.port and not source.value.startswith(("//", "(")):
         address = replace(address, driver=Driver())  # `data/shop.db` is a file of SQLite.
-    return replace(address, passwords=find_passwords(text, settings))
+    return replace(address, passwords=settings.passwords())
 
 
 def parse_pdo(text: str) -> DependencyAddress:
     """Read a DSN of PHP's PDO, which begins with the name of a driver. Raises AddressError."""
     driver = text.partition(":")[0]
-    start = len(driver) + 1
-    if driver == "pgsql":  # PDO replaces all semicolons, and gives the string to libpq.
-        return replace(_parse_libpq(text.replace(";", " "), start), text=text)
-    if driver == "sqlsrv":
-        return _as_sql_server(_parse_semicolons(text, start, BRACED))
-    if driver == "odbc":
-        return _parse_semicolons(text, start, BRACED)
-    settings = _PDO.split(text, start)
-    _PDO.check_complete(settings)
-    if driver == "oci":
-        source = _PDO.find(settings, {"dbname"})
-        if source:
-            return _read_oracle_setting(text, source, settings)
-    address = read_server(text, settings, _PDO)
+    [settings] = split_keywords(text)
+    if settings.syntax is not _PDO:
+        address = replace(_read_settings(settings), text=text)
+        return _as_sql_server(address) if driver == "sqlsrv" else address
+    settings.check_complete()
+    if driver == "oci" and (source := settings.find({"dbname"})):
+        return _read_oracle_setting(source, settings)
+    address = settings.read_server()
     if driver != "mysql":
         return address
     if address.host == "localhost":
@@ -181,25 +162,23 @@ def parse_stack_exchange(text: str) -> DependencyAddress:
     """Read a configuration string of StackExchange.Redis: endpoints and options, separated by
     commas. Raises AddressError."""
     settings = _STACK_EXCHANGE.split(text)
-    endpoints = [setting for setting in settings if not setting.keyword]
+    endpoints = [setting for setting in settings.items if not setting.keyword]
     if len(endpoints) != 1:
-        _STACK_EXCHANGE.check_complete(settings)
+        settings.check_complete()
         raise no_single_host_error()
-    if value_of(settings, "servicename"):
+    if settings.value_of("servicename"):
         raise AddressError(
             "the driver asks Sentinel for another host", "the address of the primary"
         )
     [endpoint] = endpoints
     # The endpoint ends a password before it, as the keyword of a host does.
-    renamed_settings = [
-        replace(setting, keyword="host") if setting is endpoint else setting for setting in settings
-    ]
-    has_tls = value_of(settings, "ssl").lower() == "true"
+    items = [replace(setting, keyword=setting.keyword or "host") for setting in settings.items]
+    has_tls = settings.value_of("ssl").lower() == "true"
     default_port = 6380 if has_tls else 6379
     # The library turns TLS on by itself for the hosts of Azure.
-    is_certain = value_of(settings, "ssl") or not re.search(r"\.(azure|windows)\.", endpoint.value)
+    is_certain = settings.value_of("ssl") or not re.search(r"\.(azure|windows)\.", endpoint.value)
     return replace(
         read_endpoint(text, endpoint.start, endpoint.end),
-        passwords=find_passwords(text, renamed_settings),
+        passwords=replace(settings, items=items).passwords(),
         driver=Driver(default_port) if is_certain else Driver(),
     )

@@ -40,10 +40,8 @@ def parse_oracle(text: str) -> DependencyAddress:
     start = text.find("/", 0, identifier_start) + 1
     if not start:
         return address
-    end = identifier_start - 1
-    written = text[start:end]
-    forms = {written, written.strip('"'), *written.split("@")}
-    return replace(address, passwords=(Password(start, end, frozenset(forms)),))
+    password = Password.before_host(text, start, identifier_start - 1, lambda part: part.strip('"'))
+    return replace(address, passwords=(password,))
 
 
 def read_connect_identifier(text: str, start: int, end: int) -> DependencyAddress:
@@ -53,7 +51,7 @@ def read_connect_identifier(text: str, start: int, end: int) -> DependencyAddres
     if not (match := _EASY_CONNECT.fullmatch(text, start, end)):
         raise no_single_host_error()
     if not (match["slashes"] or match["port"] or (match["rest"] or "").startswith("/")):
-        why = "its host may be an alias of tnsnames.ora, for which a relay cannot stand"
+        why = "its host may be an alias of tnsnames.ora, for which a proxy cannot stand"
         raise AddressError(why, "HOST:PORT/SERVICE in its place")
     return replace(read_endpoint(text, *match.span("endpoint")), driver=ORACLE)
 

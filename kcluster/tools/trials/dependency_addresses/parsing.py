@@ -29,13 +29,13 @@ def _parse_endpoint(text: str) -> DependencyAddress:
 _PARSERS: Final[dict[re.Pattern[str], Callable[[str], DependencyAddress]]] = {
     re.compile(r"(?i)jdbc:oracle:\w+:(?!//)|\(\s*description|//"): oracle.parse_oracle,
     urls.GO_MYSQL: urls.parse_go_mysql,
-    re.compile(r"[\w+.:-]+://"): urls.parse_url,
+    urls.URL: urls.parse_url,
     re.compile(r"[a-z]+:\s*[A-Za-z][\w ]*="): keyword_strings.parse_pdo,
     re.compile(rf"{ENDPOINT}\s*,"): keyword_strings.parse_stack_exchange,
     re.compile(rf"(\w+=[^\s;,]*,\s*)+{HOST}:[0-9]+(,\s*\w+=[^\s;,]*)*$"): (
         keyword_strings.parse_stack_exchange
     ),
-    re.compile(r"[\w ]+="): keyword_strings.parse_keywords,
+    keyword_strings.KEYWORD_STRING: keyword_strings.parse_keywords,
     re.compile(r"(?s)[\w$#]+/.*@"): oracle.parse_oracle,
     re.compile(rf"{ENDPOINT}(/|$)"): _parse_endpoint,
 }

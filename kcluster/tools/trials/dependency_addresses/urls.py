@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import urllib.parse
-from collections.abc import Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -27,14 +26,19 @@ from kcluster.tools.trials.dependency_addresses.settings import (
     BRACED,
     PORT_KEYWORDS,
     Setting,
+    Settings,
     Syntax,
-    check_no_other_server,
-    find_passwords,
     named_instance_error,
-    read_server,
-    value_of,
 )
 
+_URL_FORM: Final = (
+    r"(?P<scheme>[\w+.:-]+)://"
+    r"(?P<authority>(?:(?P<credentials>[^/#{ends}]*)@)?(?P<endpoints>[^/#{ends}]*))"
+    r"(?P<path>/?(?P<database>[^#{ends}]*)(?P<fragment>[^{ends}]*))(?P<separator>.?)"
+)
+"""A URL up to its settings, which begin after one of the characters in `ends`."""
+URL: Final = re.compile(_URL_FORM.format(ends="?"))
+_JDBC_URL: Final = re.compile(r"(?i)(?=jdbc[:+-])" + _URL_FORM.format(ends="?;"))
 GO_MYSQL: Final = re.compile(
     r"(?:mysql://)?(?:[^:=]*(?::(?P<password>.*))?@)?tcp[46]?\((?P<endpoint>[^()]*)\)(?:/.*)?$",
     re.DOTALL,
@@ -57,13 +61,13 @@ _DRIVERS: Final = {
     "amqp": Driver(5672),
     "amqps": Driver(5671),
 }
-"""The drivers by a word of the scheme, which may have several, as in `postgresql+asyncpg`."""
+"""The drivers by a word of the scheme."""
 _WEB_PORTS: Final = {"http": 80, "https": 443, "ws": 80, "wss": 443}
 """These names count only as the whole scheme: `clickhouse+http` has another port."""
-_PORT_FILE_KEYWORDS: Final = frozenset({"readdefaultfile", "readdefaultgroup", "optionfiles"})
+_FILE_KEYWORDS: Final = frozenset({"readdefaultfile", "readdefaultgroup", "optionfiles"})
 """With these keywords, MySQL's drivers may take the port from an option file."""
 
-_QUERY: Final = Syntax(
+QUERY: Final = Syntax(
     separator="&",
     value=r"[^&]*",
     decode=urllib.parse.unquote,
@@ -78,64 +82,60 @@ _SQL_SERVER_AUTHORITY: Final = re.compile(
 def parse_url(text: str) -> DependencyAddress:
     """Read `SCHEME://[USER:PASSWORD@]HOST[:PORT][/PATH][?QUERY]`. JDBC may have properties after a
     semicolon in place of the query. Raises AddressError."""
-    scheme = text.partition("://")[0].lower()
-    words = re.split(r"[:+-]", scheme)
-    start = len(scheme) + len("://")
+    url = _JDBC_URL.match(text) or URL.match(text)
+    assert url
+    scheme = url["scheme"].lower()
+    words = scheme_words(scheme)
+    start, end = url.span("authority")
     if "srv" in words or "sentinel" in words:
         why = "with this scheme, the driver asks DNS or Sentinel for other hosts"
         raise AddressError(why, "the address of one server")
-    if "sqlserver" in words:
-        match = _SQL_SERVER_AUTHORITY.match(text, start)
-        if match:
-            return _parse_sql_server_url(text, match)
+    if "sqlserver" in words and (authority := _SQL_SERVER_AUTHORITY.match(text, start)):
+        return _parse_sql_server_url(text, authority)
     is_java = words[0] in ("jdbc", "r2dbc")
-    end = _find_any(text, "/?#;" if words[0] == "jdbc" else "/?#", start)
-    parameters_start = _find_any(text, "?;" if words[0] == "jdbc" else "?", end)
-    syntax = BRACED if text.startswith(";", parameters_start) else _QUERY
-    settings = syntax.split(text, parameters_start + 1)
+    settings = (BRACED if url["separator"] == ";" else QUERY).split(text, url.end())
     is_web = scheme in _WEB_PORTS
     if not (is_web and re.fullmatch(r"[\w.-]+\.\w+:[0-9]+", text[start:end])):
         _check_end_of_password(text, start, end, settings)
     if not is_web:
-        check_no_other_server(settings, {"host", *PORT_KEYWORDS})
-    host_start = max(text.rfind("@", start, end) + 1, start)
-    driver = _driver_of(scheme, words, path=text[end:parameters_start], settings=settings)
+        settings.check_no_other_server({"host", *PORT_KEYWORDS})
+    host_start = url.start("endpoints")
+    driver = _driver_of(scheme, path=url["path"].strip("/"), settings=settings)
     takes_token = is_web or scheme.startswith("redis")
     password = _user_password(text, start, host_start - 1, takes_token=takes_token)
     return replace(
         read_endpoint(text, host_start, end),
-        passwords=(*password, *find_passwords(text, settings)),
+        passwords=(*password, *settings.passwords()),
         driver=Driver(driver.default_port) if is_java else driver,  # Java reads no variable.
-        service=value_of(settings, "service") if driver is LIBPQ else "",
+        service=settings.value_of("service") if driver is LIBPQ else "",
     )
 
 
-def _find_any(text: str, characters: str, start: int) -> int:
-    """Return the first index from `start` on with one of the characters, or the text's length."""
-    return next((at for at in range(start, len(text)) if text[at] in characters), len(text))
+def scheme_words(scheme: str) -> list[str]:
+    """A scheme may have several words, as in `postgresql+asyncpg` and `r2dbc:pool:postgresql`."""
+    return re.split(r"[:+-]", scheme.lower())
 
 
-def _driver_of(scheme: str, words: Sequence[str], path: str, settings: Sequence[Setting]) -> Driver:
+def _driver_of(scheme: str, path: str, settings: Settings) -> Driver:
     if scheme in _WEB_PORTS:
         return Driver(_WEB_PORTS[scheme])
-    driver = next((_DRIVERS[word] for word in words if word in _DRIVERS), UNKNOWN_DRIVER)
-    keywords = {setting.keyword for setting in settings}
+    driver = next(filter(None, map(_DRIVERS.get, scheme_words(scheme))), UNKNOWN_DRIVER)
     # The path of go-mssqldb is an instance, and a lone host of SQLAlchemy is an alias of Oracle.
-    has_instance = "instance" in keywords or (scheme == "sqlserver" and path.strip("/"))
-    is_alias = driver is ORACLE and not path.strip("/") and "servicename" not in keywords
-    return UNKNOWN_DRIVER if has_instance or is_alias or keywords & _PORT_FILE_KEYWORDS else driver
+    has_instance = settings.has("instance") or (scheme == "sqlserver" and path)
+    is_alias = driver is ORACLE and not path and not settings.has("servicename")
+    return UNKNOWN_DRIVER if has_instance or is_alias or settings.has(*_FILE_KEYWORDS) else driver
 
 
-def _check_end_of_password(text: str, start: int, end: int, settings: Sequence[Setting]) -> None:
+def _check_end_of_password(text: str, start: int, end: int, settings: Settings) -> None:
     """Raises AddressError if the authority, from `start` to `end`, may be only a user and the
     beginning of a password, as in `postgresql://shop:12/34@db`."""
     authority = text[start:end]
     if ":" not in authority or re.fullmatch(r"(localhost|[0-9.]+|\[.*\])(:[0-9]+)?", authority):
         return
     for match in re.compile(rf"@{ENDPOINT}(?=[/?#,]|$)").finditer(text, end):
-        around = [setting for setting in settings if setting.start < match.start() < setting.end]
+        around = [item for item in settings.items if item.start < match.start() < item.end]
         if not any(setting.is_known for setting in around):
-            raise _QUERY.ambiguity_error()
+            raise QUERY.ambiguity_error()
 
 
 def _user_password(text: str, start: int, end: int, *, takes_token: bool) -> tuple[Password, ...]:
@@ -144,11 +144,7 @@ def _user_password(text: str, start: int, end: int, *, takes_token: bool) -> tup
     colon = text.find(":", start, end)
     if colon < 0 and not (takes_token and start < end):
         return ()
-    password_start = max(colon + 1, start)
-    written = text[password_start:end]
-    # libpq ends the password at its first @, and then prints the rest as an unknown host.
-    forms = {written, urllib.parse.unquote(written), *written.split("@")}
-    return (Password(password_start, end, frozenset(forms)),)
+    return (Password.before_host(text, max(colon + 1, start), end, urllib.parse.unquote),)
 
 
 def _parse_sql_server_url(text: str, authority: re.Match[str]) -> DependencyAddress:
@@ -163,13 +159,13 @@ def _parse_sql_server_url(text: str, authority: re.Match[str]) -> DependencyAddr
         if authority[name]
     ]
     if authority["host"]:
-        check_no_other_server(properties, {"servername"})
+        properties.check_no_other_server({"servername"})
     if authority["port"]:
-        check_no_other_server(properties, PORT_KEYWORDS)
-    address = read_server(text, [*settings, *properties], BRACED)
+        properties.check_no_other_server(PORT_KEYWORDS)
+    address = replace(properties, items=[*settings, *properties.items]).read_server()
     if address.port:
         return address
-    if authority["instance"] or value_of(properties, "instancename"):
+    if authority["instance"] or properties.value_of("instancename"):
         raise named_instance_error()
     if authority["host"]:
         address = replace(address, edits=(Edit(*authority.span(), "{host}:{port}"),))

@@ -8,26 +8,26 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Mapping
 from typing import Final
 
 from kcluster.errors import InvalidInput
 from kcluster.tools.trials.dependency_addresses.address import LIBPQ
 from kcluster.tools.trials.dependency_addresses.postgres import (
     PostgresAddress,
+    find_postgres_addresses,
     read_postgres_address,
 )
+from kcluster.tools.trials.dependency_addresses.settings import HOST_WORDS
 from kcluster.tools.trials.postgres.source import SourceDatabase, database_beside
 
-_URL_IN_TEXT: Final = re.compile(r"""(?:jdbc:)?postgres(?:ql)?(?:\+\w+)?://[^\s"';]*""")
 _PART: Final = re.compile(r"""[^\s=:/@,;"']+""")
-_QUOTED: Final = re.compile(r"""(?<=")[^"]*(?=")|(?<=')[^']*(?=')""")
-_HOST_VARIABLE: Final = re.compile(r"(?i)(?P<prefix>\w+?)(HOSTNAME|HOST|SERVER)")
+_HOST_VARIABLE: Final = re.compile(rf"(?i)(?P<prefix>\w+?)({'|'.join(HOST_WORDS)})")
 _DATABASE_PREFIX: Final = re.compile(r"(?i)DB|DATABASE|PG|POSTGRES|SQL")
 """Without such a word or a port, APP_HOST and APP_NAME would be taken for a database."""
 _DESCRIBING_VARIABLES: Final = ("PYTEST_CURRENT_TEST", "SUDO_COMMAND", "npm_lifecycle_script")
 """These variables only quote what has started kcluster."""
-_WHY: Final = "a connection to it would go around the relay, and change the real database"
+_WHY: Final = "a connection to it would go around the proxy, and change the real database"
 
 
 def check_variables(source: SourceDatabase, led_variables: Collection[str]) -> None:
@@ -37,12 +37,13 @@ def check_variables(source: SourceDatabase, led_variables: Collection[str]) -> N
         if name in led_variables or name in _DESCRIBING_VARIABLES:
             continue
         what = f"${name} names {source.title}, too"
-        if _names_source(read_postgres_address(value), source):
+        address = read_postgres_address(value)
+        # WRITE_URL may have the server, and WRITE_DB the name.
+        prefix = name[: name.rfind("_") + 1] if "://" in value else ""
+        if address and _names_source(address, source, database_beside(prefix)):
             raise InvalidInput(what, _WHY, f"--postgres {name} as well, or unset {name}")
-        if any(_names_source(address, source) for address in _addresses_in(value)):
+        if any(_names_source(address, source) for address in find_postgres_addresses(value)):
             raise InvalidInput(what, _WHY, f"remove the address from {name}")
-        if _is_server_beside_name(source, name, value):
-            raise InvalidInput(what, _WHY, f"--postgres {name} as well, or unset {name}")
         match = _HOST_VARIABLE.fullmatch(name)
         if not match or name == "PGHOST" or database_beside(match["prefix"]) != source.name:
             continue
@@ -54,20 +55,11 @@ def check_variables(source: SourceDatabase, led_variables: Collection[str]) -> N
             raise InvalidInput(what, _WHY, hint)
 
 
-def _is_server_beside_name(source: SourceDatabase, name: str, value: str) -> bool:
-    """Whether a variable such as WRITE_URL has the source's server, and WRITE_DB its name."""
-    address = read_postgres_address(value)
-    if address is None or address.database or "://" not in value:
-        return False
-    is_named = database_beside(name[: name.rfind("_") + 1]) == source.name
-    return is_named and any(_is_server(source, *pair) for pair in address.endpoints)
-
-
 def check_texts(source: SourceDatabase, texts: Mapping[str, Collection[str]]) -> None:
     """Raises InvalidInput if the address of the source stands in the words of the program or in a
     command. The keys of `texts` say where the words are from."""
     for place, words in texts.items():
-        addresses = [address for word in words for address in _addresses_in(word)]
+        addresses = [address for word in words for address in find_postgres_addresses(word)]
         has_address = any(_names_source(address, source) for address in addresses)
         # The parts may also stand apart, as in `--port 5432 --dbname shop`.
         has_parts = {str(source.port), source.name} <= set(_PART.findall(" ".join(words)))
@@ -84,12 +76,10 @@ def check_dependency(source: SourceDatabase, variable: str, text: str, prefix: s
     """Raises InvalidInput if the address of a `--dependency` may lead to the source. `prefix` is
     how the variables of its host and its port both begin."""
     address = read_postgres_address(text)
-    if address is None or not any(_is_server(source, *pair) for pair in address.endpoints):
-        return
-    if (address.database or database_beside(prefix)) in ("", source.name):
+    if address and _names_source(address, source, database_beside(prefix) or source.name):
         raise InvalidInput(
             f"${variable} of --dependency may lead to {source.title}",
-            "its relay would let the program change the real database",
+            "its proxy would let the program change the real database",
             f"--postgres in place of --dependency for {variable}",
         )
 
@@ -107,23 +97,15 @@ def do_defaults_lead_to(source: SourceDatabase) -> bool:
     return not any(
         address.database != source.name and not all(port for _, port in address.endpoints)
         for value in os.environ.values()
-        for address in _addresses_in(value)
+        for address in find_postgres_addresses(value)
     )
 
 
-def _addresses_in(text: str) -> Iterator[PostgresAddress]:
-    """Yield the URLs in a text, and the lists of keywords that are the text or quoted in it."""
-    lists = [part for part in (text, *_QUOTED.findall(text)) if re.match(r"[\w :]+=", part)]
-    yield from filter(None, map(read_postgres_address, [*_URL_IN_TEXT.findall(text), *lists]))
-
-
-def _names_source(address: PostgresAddress | None, source: SourceDatabase) -> bool:
-    if address is None:
-        return False
-    name = address.database
-    if address.user and not name:
-        name = os.environ.get("PGDATABASE") or address.user
-    return name == source.name and any(_is_server(source, *pair) for pair in address.endpoints)
+def _names_source(address: PostgresAddress, source: SourceDatabase, name_beside: str = "") -> bool:
+    """An address without a database may get it from the driver, or have the `name_beside` it."""
+    default_name = address.user and (os.environ.get("PGDATABASE") or address.user)
+    names = [address.database] if address.database else [default_name, name_beside]
+    return source.name in names and any(_is_server(source, *pair) for pair in address.endpoints)
 
 
 def _is_server(source: SourceDatabase, host: str, port: str) -> bool:
