@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import signal
 from html.parser import HTMLParser
 from xml.etree import ElementTree
 
@@ -17,7 +18,7 @@ from kcluster.tools.trials.printing import report_text
 from kcluster.tools.trials.runs.run import RunsCancelled
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
 from kcluster.tools.trials.scheduling import trial_runner
-from tests.support.histories import At
+from tests.support.histories import At, SimulatedRun
 from tests.support.trials import COUNT, Scripted, results
 
 MARKUP = '<script>&"]]>'
@@ -69,7 +70,7 @@ def test_a_red_text_has_timelines_and_trials_and_ends_with_the_loss_and_its_fix(
         'such as k0: {"id": 0}',
         "when killed while one write waits",
     ]
-    assert lines[-3].startswith("cause offsets are committed while")
+    assert lines[-3].startswith("cause likely: offsets are committed while")
     assert lines[-2].startswith("fix commit only after the result is stored")
     assert lines[-1] == "at-least-once failed in hold-one: lost"
 
@@ -92,6 +93,60 @@ def test_trials_that_have_not_run_take_one_line(app: Scripted, monkeypatch) -> N
     app.leaves("refuse", results(range(2, COUNT)))
     wide = "\n".join(lines_of(app, "--jobs", "1", "-o", "wide"))
     assert (wide.count("not finished: "), "not triggered" in wide) == (10, False)
+
+
+def test_after_ctrl_c_the_text_has_the_results_that_were_still_missing(app, monkeypatch) -> None:
+    def run_scenario(setup, *arguments, **more):
+        def note(run, text):  # The run notes that it waits for missing results.
+            run.setup = setup
+            raise RunsCancelled
+
+        monkeypatch.setattr(SimulatedRun, "note", note)
+        with pytest.raises(RunsCancelled):
+            app.run_scenario(setup, *arguments, **more)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(trial_runner, "run_scenario", run_scenario)
+    app.leaves("hold-one", results(range(2, COUNT)))
+    *_, reason, conclusion = lines_of(app, "--trial", "hold-one")
+    assert reason.endswith("still lacked 2 results of committed records")
+    assert conclusion == "no verdict: the command was interrupted"
+
+
+def test_ctrl_c_during_the_reference_after_a_loss_keeps_the_loss(app, monkeypatch) -> None:
+    def run_reference(setup, *arguments, **more):
+        signal.raise_signal(signal.SIGINT)
+        assert setup.stops.wait(10)
+        raise RunsCancelled
+
+    monkeypatch.setattr(trial_runner, "run_reference", run_reference)
+    app.leaves("hold-one", results(range(2, COUNT)))
+    assert "✗ hold-one: lost: 2 in out" in lines_of(app, "--trial", "hold-one")
+
+
+def test_after_ctrl_c_an_unfinished_trial_is_not_said_not_to_apply(app: Scripted) -> None:
+    """With one broker, only the first run of `outage` applies."""
+    app.has_group = False
+    app.raises("outage", KeyboardInterrupt())
+    lines = lines_of(app, "--trial", "outage", "--trial", "zombie", "--jobs", "1")
+    assert "- trials that do not apply: zombie (-o wide has each trial)" in lines
+
+
+@pytest.mark.parametrize(
+    ("in_trial", "later", "code", "run_count"), [(0, 2, 0, 0), (2, 0, 11, 1), (2, 2, 10, 1)]
+)
+def test_only_a_loss_is_followed_by_a_run_without_faults(
+    app: Scripted, monkeypatch, in_trial: int, later: int, code: int, run_count: int
+) -> None:
+    def run_reference(*arguments, **more):
+        runs.append(app.run_reference(*arguments, **more))
+        del runs[-1].results["out"][:later]
+        return runs[-1]
+
+    runs = []
+    monkeypatch.setattr(trial_runner, "run_reference", run_reference)
+    app.leaves("hold-one", results(range(in_trial, COUNT)))
+    assert (app.command("--trial", "hold-one")[0], len(runs)) == (code, run_count)
 
 
 def test_a_green_text_ends_with_a_short_list(app: Scripted, monkeypatch) -> None:

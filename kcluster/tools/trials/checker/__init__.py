@@ -28,6 +28,7 @@ repetition       learns what the program does when a record takes effect twice
 evidence         what the account of one output may rely on
 run_comparison   collects that evidence for each output of a run
 comparison       turns an account into findings
+attribution      finds missing results that a run without faults lacks too
 ordering         finds results that are all there, but in another order
 waiting          the rule that says whether a run waits, restarts the program, or ends
 refusals         the requests that the brokers have refused without a fault

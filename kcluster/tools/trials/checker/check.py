@@ -11,11 +11,10 @@ from msgspec.structs import replace
 from kcluster.basics.wording import join_with_and, pluralize
 from kcluster.tools.trials.checker import causes, refusals
 from kcluster.tools.trials.checker.account import Account
-from kcluster.tools.trials.checker.comparison import (
-    ResultDifference,
-)
+from kcluster.tools.trials.checker.comparison import ResultDifference
 from kcluster.tools.trials.checker.decision import Obstacle, RunOutcome
 from kcluster.tools.trials.checker.diagnosis import diagnose
+from kcluster.tools.trials.checker.expected_output import hint_for_other_results
 from kcluster.tools.trials.checker.fault_points import COORDINATORS
 from kcluster.tools.trials.checker.history import (
     CommitExtent,
@@ -147,13 +146,23 @@ def _assess_results(
         return _Assessment(Obstacle.ENDED_EARLY, text, accounts)
     if comparison.open_question() or (may_vary and comparison.has_unexpected_values()):
         text = "some values are new, and no run without faults has checked them"
+        if remainder := _describe_remainder(differences):
+            text += f"; {remainder[1]}"
         return _Assessment(Obstacle.NO_REFERENCE, text, accounts)
     differences += _stall(progress, comparison, has_loss=bool(find_loss(differences)))
+    if unproved := comparison.outputs_missing_without_faults(accounts):
+        names = [output.name for output in unproved]
+        differences = [found for found in differences if found.output not in names]
+        if not find_loss(differences):
+            text = f"a run without faults also lacks the results that are missing in {names[0]}"
+            text += f"; try {hint_for_other_results(unproved[0])}"
+            return _Assessment(Obstacle.RESULTS_MISSING, text, accounts, differences)
     if count := comparison.count_letters_for(differences):
         text = (
             f"results are missing, and {pluralize(count, 'record')} went to another topic or table,"
             " without showing for which input"
         )
+        text += "".join(map(_hint_to_ignore, differences))
         others = [found for found in differences if found.kind is not FindingKind.LOST]
         return _Assessment(Obstacle.RESULTS_MISSING, text, accounts, others)
     if find_loss(differences):
@@ -171,7 +180,10 @@ def _assess_results(
 def _describe_remainder(differences: Sequence[ResultDifference]) -> tuple[Obstacle, str] | None:
     if loss := find_loss(differences):
         text = f"results of committed records are missing in {loss.output}"
-        return Obstacle.RESULTS_MISSING, f"{text}, such as {loss.examples[0]}"
+        return (
+            Obstacle.RESULTS_MISSING,
+            f"{text}, such as {loss.examples[0]}{_hint_to_ignore(loss)}",
+        )
     for difference in differences:
         if difference.has_new_values:
             text = f"no input explains some results in {difference.output}"

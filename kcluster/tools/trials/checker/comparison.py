@@ -10,7 +10,7 @@ import msgspec
 
 from kcluster.tools.trials.checker import ordering
 from kcluster.tools.trials.checker.account import Account, Entry, Reason, make_account
-from kcluster.tools.trials.checker.agreed_values import has_digit
+from kcluster.tools.trials.checker.agreed_values import is_set
 from kcluster.tools.trials.checker.evidence import Evidence
 from kcluster.tools.trials.checker.expected_output import FIELDS_CONTRASTED, ExpectedOutput
 from kcluster.tools.trials.checker.ordering import Mismatch
@@ -93,14 +93,14 @@ def _explain_remainder(account: Account, evidence: Evidence) -> Iterator[Mismatc
             for field in output.differing_fields(result, expected)
         )
         fields = _ignorable_fields(output, result, expected)
-        # A word in place of another one is more likely a lost update than an id or a time.
-        is_like_an_id = all(has_digit(result.fields.get(field)) for field in fields)
+        # A field that has stayed empty shows a lost update, which --ignore would hide.
+        are_set = all(is_set(result.fields.get(field)) for field in fields)
         yield Mismatch(
             kind=FindingKind.LOST,
             text=output.describe_difference(result, "in place of", expected),
             is_missing=not is_total or _may_catch_up(output, result, expected),
             has_new_value=True,
-            fields=fields if is_like_an_id else (),
+            fields=fields if are_set else (),
         )
     further = (result for others in unexplained.values() for result in reversed(others))
     for index, result in enumerate(further):

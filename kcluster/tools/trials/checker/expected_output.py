@@ -344,6 +344,11 @@ def _hint_for_differing_runs(output: ExpectedOutput, runs: Sequence[list[ResultR
             f"--ignore {shlex.quote(field)}, without which the runs agree; it has the same values"
             " in other results, as a serial id does"
         )
+    return hint_for_other_results(output)
+
+
+def hint_for_other_results(output: ExpectedOutput) -> str:
+    """Return what the user can do if an output has other results in each run without faults."""
     hint = "--settle 30s if results come late"
     if output.database:
         table = output.database.rules[output.name].table

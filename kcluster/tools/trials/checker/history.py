@@ -315,6 +315,8 @@ class Histories(msgspec.Struct, kw_only=True):
     """The runs without faults that have failed, and the first tries of trials that were not
     triggered. They only show which requests the brokers have refused."""
     problem: Problem | None = None
+    cut_off: list[History] = []
+    """The trials that were ended while results were missing. They count only after a `problem`."""
     changed_source_tables: list[str] = []
     """See `Report.changed_source_tables`."""
 

@@ -10,11 +10,12 @@ import dataclasses
 import functools
 import itertools
 import math
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from kcluster.tools.trials.checker.account import Reason
+from kcluster.tools.trials.checker.account import Account, Reason
+from kcluster.tools.trials.checker.attribution import has_other_keys_later, is_missing_later
 from kcluster.tools.trials.checker.batch_inference import has_other_batches
 from kcluster.tools.trials.checker.comparison import (
     Comparison,
@@ -57,13 +58,14 @@ class Shortfall(msgspec.Struct, frozen=True):
     completeness: Completeness
 
 
+def _references_with(references: Sequence[History], lines: Sequence[Line]) -> Iterator[History]:
+    """Yield the runs without faults that had exactly this input, and each record once."""
+    wanted = set(lines)
+    return (run for run in references if not run.question and set(run.lines_given()) == wanted)
+
+
 def find_reference(references: Sequence[History], lines: Sequence[Line]) -> History | None:
-    """Return the first run without faults that had exactly this input, and each record once."""
-    wanted_lines = set(lines)
-    ordinary = (history for history in references if history.question is None)
-    return next(
-        (history for history in ordinary if set(history.lines_given()) == wanted_lines), None
-    )
+    return next(_references_with(references, lines), None)
 
 
 def find_answer(references: Sequence[History], question: Question) -> History | None:
@@ -409,6 +411,17 @@ class RunComparison:
         )
 
     # --- what keeps a loss from being proved, or from showing -----------------------------
+
+    def outputs_missing_without_faults(self, accounts: Sequence[Account]) -> list[ExpectedOutput]:
+        """Return the outputs whose missing results a run without faults lacks too."""
+        same_input = list(_references_with(self._references, self.ledger.required))
+        return [
+            output
+            for output, account in zip(self._outputs, accounts, strict=True)
+            if account.missing and same_input
+            if is_missing_later(account, output, same_input)
+            or has_other_keys_later(account, output, self._references)
+        ]
 
     def count_letters_for(self, differences: Sequence[ResultDifference]) -> int:
         """Return the number of unclear dead letters if they are enough for all missing results, and

@@ -53,7 +53,7 @@ def judge(histories: Histories) -> Report:
     if profile is not None:
         runs = [
             check(run, profile, references, may_vary=problem is not None and not run.is_confirmed)
-            for run in histories.trials
+            for run in histories.trials + (histories.cut_off if problem else [])
         ]
     circumstances = Circumstances(
         has_run_to_end=problem is None,

@@ -262,8 +262,12 @@ def finding_details(trial: TrialReport, finding: TrialFinding) -> Iterator[tuple
     yield "timeline", [f"{step.at_s:5.1f} s  {step.text}" for step in finding.steps or trial.steps]
     if finding.point and not finding.steps:
         yield "also", at_point
-    yield "cause", [finding.cause]
-    yield "fix", [finding.cure]
+    yield from advice(finding)
+
+
+def advice(finding: TrialFinding) -> list[tuple[str, list[str]]]:
+    """kcluster infers a cause from the fault and the results, and does not see the source."""
+    return [("cause", [f"likely: {finding.cause}"]), ("fix", [finding.cure])]
 
 
 def labelled_lines(details: Iterable[tuple[str, list[str]]]) -> Iterator[str]:

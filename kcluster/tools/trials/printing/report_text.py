@@ -19,8 +19,6 @@ from kcluster.tools.trials.report import Report, TrialFinding, TrialReport
 GAPS_MAX: Final = 6
 """The end of a green report lists this many gaps."""
 
-_ADVICE: Final = ("cause", "fix")
-
 Findings = list[tuple[TrialReport, TrialFinding]]
 
 
@@ -62,7 +60,8 @@ def _first_of_each_cause(findings: Findings) -> Findings:
 def _timeline_of(trial: TrialReport, finding: TrialFinding) -> list[str]:
     """Return the details of a finding. The advice for a failure is left to the end."""
     details = formats.finding_details(trial, finding)
-    shown = [detail for detail in details if not (finding.fails and detail[0] in _ADVICE)]
+    at_end = formats.advice(finding) if finding.fails else []
+    shown = [detail for detail in details if detail not in at_end]
     prefix = "" if finding.fails else "warning from "
     heading = f"{prefix}{trial.title}: {formats.summarize_finding(finding)}"
     return [heading, *formats.labelled_lines(shown)]
@@ -75,12 +74,7 @@ def _advice_for(trial: TrialReport, finding: TrialFinding) -> list[str]:
     example = "such as", finding.examples[:1]
     if not finding.count:
         example = "it printed", finding.examples[-1:]
-    details = [
-        example,
-        ("when", [when]),
-        ("cause", [finding.cause]),
-        ("fix", [finding.cure]),
-    ]
+    details = [example, ("when", [when]), *formats.advice(finding)]
     heading = f"✗ {trial.title}: {formats.summarize_finding(finding)}"
     return [heading, *formats.labelled_lines(details)]
 

@@ -10,13 +10,23 @@ import math
 from collections.abc import Callable
 from typing import Final
 
+from msgspec.structs import replace
+
 from kcluster.basics.wording import pluralize
-from kcluster.tools.trials.checker.history import Ended, History, NewResults, Stopped, Written
+from kcluster.tools.trials.checker.decision import Obstacle
+from kcluster.tools.trials.checker.history import (
+    Abandoned,
+    Ended,
+    History,
+    NewResults,
+    Stopped,
+    Written,
+)
 from kcluster.tools.trials.checker.profile import Profile, result_topics
 from kcluster.tools.trials.checker.results import Results
 from kcluster.tools.trials.checker.run_comparison import RunComparison, Shortfall
 from kcluster.tools.trials.checker.waiting import Completeness, Status, assess
-from kcluster.tools.trials.runs.run import ProgramRun, run_title
+from kcluster.tools.trials.runs.run import ProgramRun, RunsCancelled, run_title
 
 READ_S: Final = 2
 QUIET_READ_S: Final = 6
@@ -28,6 +38,18 @@ READ_SHARE: Final = 0.2
 def finish_run(run: ProgramRun, profile: Profile, references: list[History]) -> None:
     """Wait for the program, restart it when the rule says so, and complete the history."""
     reader = _ResultReader(run, profile, references)
+    try:
+        _wait_for_end(run, reader)
+    except RunsCancelled:
+        if reader.missing_count and reader.was_all_committed:
+            results = pluralize(reader.missing_count, "result")
+            text = f"the run was ended while it still lacked {results} of committed records"
+            why = Abandoned(Obstacle.RESULTS_MISSING, text)
+            run.setup.histories.cut_off.append(replace(run.history, abandoned=why))
+        raise
+
+
+def _wait_for_end(run: ProgramRun, reader: _ResultReader) -> None:
     was_late = False
     was_overdue = False
     status = Status.PENDING
@@ -118,6 +140,8 @@ class _ResultReader:
         self._shortfall = Shortfall(0, Completeness.COMPLETE)
         self._fewest_missing = math.inf
         self._due_s = 0.0
+        self.was_all_committed = False
+        """Whether the program had committed all its input before the last read."""
 
     @property
     def is_due(self) -> bool:
@@ -146,6 +170,7 @@ class _ResultReader:
         if earlier and self._state_in(earlier) != self._state_in(history.results):
             run.record(Written)  # The brokers do not see the writes to a database.
         self._shortfall = RunComparison(history, self._profile, self._references).shortfall()
+        self.was_all_committed = run.is_all_committed
         if self._shortfall.missing_count < self._fewest_missing < math.inf:
             run.record(NewResults)
         self._fewest_missing = min(self._fewest_missing, self._shortfall.missing_count)

@@ -20,7 +20,15 @@ from kcluster.errors import Unhealthy
 from kcluster.tools.trials.checker.check import CheckedRun, check
 from kcluster.tools.trials.checker.decision import Obstacle
 from kcluster.tools.trials.checker.fault_points import PointFailure, TargetKind
-from kcluster.tools.trials.checker.history import STOPPED, Abandoned, FaultEnded, History, Question
+from kcluster.tools.trials.checker.history import (
+    STOPPED,
+    Abandoned,
+    FaultEnded,
+    History,
+    Question,
+    Stopped,
+)
+from kcluster.tools.trials.checker.ledger import build_ledger
 from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.profile import Profile
 from kcluster.tools.trials.checker.results import FindingKind, Results
@@ -131,10 +139,24 @@ class TrialRunner:
             run_in_parallel(setup, serial_calls, 1, lambda: self._is_stopped)
             run_in_parallel(setup, parallel_calls, jobs, lambda: self._is_stopped)
         finally:
-            setup.histories.trials.sort(key=partial(_position_in_report, trials=self._trials))
+            self._arrange_histories()
         setup.stops.clear()
         if any(map(self._has_unconfirmed_values, setup.histories.trials)):
             self._confirm(setup.histories.trials)
+
+    def _arrange_histories(self) -> None:
+        """Sort the histories for the report. An unfinished trial loses its runs that do not apply,
+        because they alone would say that the whole trial does not."""
+        histories = self._setup.histories.trials
+        unfinished = {task.subject for task in self._tasks if isinstance(task.subject, Trial)}
+        unfinished -= {history.trial for history in histories}
+        names = {trial.scenario.name for trial in unfinished}
+        for history in list(histories):
+            obstacle = history.abandoned and history.abandoned.obstacle
+            is_unfinished = history.trial and history.trial.scenario.name in names
+            if is_unfinished and obstacle is Obstacle.NOT_APPLICABLE:
+                histories.remove(history)
+        histories.sort(key=partial(_position_in_report, trials=self._trials))
 
     @property
     def _is_stopped(self) -> bool:
@@ -183,7 +205,10 @@ class TrialRunner:
 
     def _may_have_first_loss(self, history: History) -> bool:
         """Whether a further reference may turn this run into the loss that ends the others."""
-        is_open = not self._has_loss and self._has_unconfirmed_values(history)
+        if self._has_loss:
+            return False
+        # A run that misses results has stopped the program once. Most others need no check.
+        is_open = bool(history.events_of(Stopped)) or self._has_unconfirmed_values(history)
         return is_open and self._shows_loss(history)
 
     def _shows_loss(self, history: History) -> bool:
@@ -199,6 +224,15 @@ class TrialRunner:
         for history in finished:
             history.is_confirmed = True
 
+    def _run_after_loss(self, history: History) -> None:
+        """Make the reference that shows whether the loss needs the fault. Only one for new values
+        changes the profile, so that a result which is merely missing cannot come to pass."""
+        if self._has_unconfirmed_values(history):
+            self._confirm([*self._setup.histories.trials, history])
+        elif lines := build_ledger(history, self._profile).required:
+            self._setup.progress.say("results are missing; running the program without faults")
+            self._references.append(run_reference(self._setup, self._profile.pace, lines=lines))
+
     def _add_needed_references(self, history: History) -> None:
         """Run the references that the checker needs for a finished run. They do not run beside it,
         because the program may be unable to run twice at once."""
@@ -209,11 +243,13 @@ class TrialRunner:
                 self._ask(question)
             with self._first_loss_lock:
                 if self._may_have_first_loss(history):
-                    self._confirm([*self._setup.histories.trials, history])
+                    self._run_after_loss(history)
                     self._has_loss |= self._shows_loss(history)
         except Unhealthy as error:  # The checker sees that the reference is missing.
             self._setup.warn(error.what)
         except RunsCancelled as error:
+            if not self._is_stopped:  # The report after an error or Ctrl-C has this run too.
+                self._setup.histories.trials.append(history)
             history.abandoned = self._abandoned_by(error)
 
     def _abandoned_by(self, error: Exception) -> Abandoned:

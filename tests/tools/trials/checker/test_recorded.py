@@ -11,7 +11,9 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from kcluster.tools.trials.checker.history import History, InputGiven
 from kcluster.tools.trials.checker.results import FindingKind
+from kcluster.tools.trials.checker.run_comparison import find_reference
 from kcluster.tools.trials.checker.verdict import judge
 from kcluster.tools.trials.printing.history_file import load_histories
 
@@ -62,3 +64,14 @@ def test_a_later_end_of_each_run_changes_no_finding(service):
     for history in histories.trials:
         history.events[-1:] = [replace(end, at_s=end.at_s + 600) for end in history.events[-1:]]
     assert findings(histories) == findings(recorded(service))
+
+
+@pytest.mark.parametrize(("lacks_them", "verdict"), [(False, "broken"), (True, "incomplete")])
+@pytest.mark.parametrize("service", ["shipping", "storing"])
+def test_a_loss_counts_unless_a_later_reference_lacks_the_same(service, lacks_them, verdict):
+    histories = at_least_once(recorded(service))
+    for history in (history for history in histories.trials if not history.abandoned):
+        given = InputGiven(at_s=0, lines=history.lines_given())
+        results = {} if lacks_them else find_reference(histories.references, given.lines).results
+        histories.references.append(History(events=[given], results=results))
+    assert judge(histories).verdict == verdict

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import itertools
 import json
+import math
 from collections import Counter
+from functools import partial
 
 import pytest
 
@@ -13,7 +15,8 @@ from kcluster.tools.trials.checker.history import Histories
 from kcluster.tools.trials.checker.results import ResultRecord
 from kcluster.tools.trials.checker.tables import ForeignKey, Table
 from kcluster.tools.trials.checker.verdict import judge
-from tests.support.histories import COUNT, Program, finishes, order, summary
+from kcluster.tools.trials.printing.report_text import report_lines
+from tests.support.histories import COUNT, Program, finishes, order, reference_history, summary
 
 PAYMENTS = [order(n, id=100 + n, customer=f"c{n % 4}", amount=10 + 3 * n) for n in range(COUNT)]
 LOST = {"lost"}
@@ -250,6 +253,104 @@ def test_a_table_whose_rows_differ_without_faults_is_named_in_the_hint():
     with pytest.raises(Unhealthy) as raised:
         _ = program_of(process, ORDERS, Table(name="beats")).profile
     assert "--ignore beats " in raised.value.hint
+
+
+# --- whether the fault has caused the loss ----------------------------------------------------
+
+PER_MINUTE = Table(name="counts", keys=[["minute", "customer"]])
+
+
+def counts(records, minute, *, ends_after=math.inf, customer=None):
+    """The next minute begins after `ends_after` records."""
+    keys = Counter(
+        (f"12:{minute + (index >= ends_after):02}", customer or value["customer"])
+        for index, value in enumerate(values(records))
+    )
+    rows = [{"minute": at, "customer": name, "n": n} for (at, name), n in keys.items()]
+    return table("counts", rows)
+
+
+def judged_with_later_run(program, results, process_later, *, first_portion=7):
+    history = program.finished(results)
+    history.is_confirmed = True
+    program.add_references_for(history)
+    program.process = process_later
+    later = reference_history(program.lines, program.results_of, first_portion=first_portion)
+    references = [*program.references, later]
+    options = program.options_for_checker
+    return judge(Histories(options=options, references=references, trials=[history]))
+
+
+@pytest.mark.parametrize("ends_after", [math.inf, 13])
+@pytest.mark.parametrize(("key", "customer"), [(["minute", "customer"], None), (["minute"], "all")])
+def test_rows_that_a_later_run_without_faults_lacks_too_give_no_verdict(key, customer, ends_after):
+    process = partial(counts, customer=customer)
+    program = program_of(partial(process, minute=0), Table(name="counts", keys=[key]))
+    later = partial(process, minute=3, ends_after=ends_after)
+    report = judged_with_later_run(program, process(PAYMENTS, 1, ends_after=6), later)
+    assert (report.verdict, report.trials[0].findings) == ("incomplete", [])
+    assert "--ignore counts " in list(report_lines(report))[-1]
+
+
+def test_a_minute_may_also_end_between_the_first_two_references():
+    program = program_of(partial(counts, minute=1), PER_MINUTE)
+    program.references[0] = program_of(partial(counts, minute=0), PER_MINUTE).references[0]
+    results = counts(PAYMENTS, 1, ends_after=6)
+    report = judged_with_later_run(program, results, partial(counts, minute=3))
+    assert report.verdict == "incomplete"
+
+
+@pytest.mark.parametrize(
+    ("key", "minutes"),
+    [
+        (["minute", "customer"], lambda: 0),  # The later run has the row.
+        (["minute", "customer"], lambda: next(_numbers)),  # The key has an exact time or an id.
+        (["customer"], None),  # The minute is no part of the key.
+    ],
+)
+def test_a_lost_update_stays_a_loss(key, minutes):
+    def process(records, minute=0):
+        return counts(records, minutes() if minutes else minute)
+
+    program = program_of(process, Table(name="counts", keys=[key]))
+    report = judged_with_later_run(program, process(PAYMENTS[:-1], 1), partial(process, minute=3))
+    assert (report.verdict, summary(report.trials[0])) == ("broken", LOST)
+
+
+def test_a_table_that_depends_on_the_clock_hides_no_loss_in_another():
+    def process(records, minute=0, **more):
+        return orders(records) | counts(records, minute, **more)
+
+    results = process(PAYMENTS[:-1], 1, ends_after=6)
+    program = program_of(process, ORDERS, PER_MINUTE)
+    [finding] = (
+        judged_with_later_run(program, results, partial(process, minute=3)).trials[0].findings
+    )
+    assert (finding.kind, finding.output) == ("lost", "table orders")
+
+
+@pytest.mark.parametrize(
+    ("lacking", "minute", "verdict"),
+    [(0, 0, "broken"), (1, 0, "broken"), (0, 1, "broken"), (2, 0, "incomplete")],
+)
+def test_the_later_run_has_to_lack_each_missing_row(lacking, minute, verdict):
+    def later(records):
+        return orders(records[lacking:], minute=minute)
+
+    program = program_of(partial(orders, minute=0), ORDERS)
+    results = orders(PAYMENTS[2:], minute=0)
+    assert judged_with_later_run(program, results, later, first_portion=0).verdict == verdict
+
+
+def test_another_word_in_a_row_stays_a_loss_and_is_named_for_ignore():
+    process = partial(orders, topic="orders")
+    results = process(PAYMENTS)
+    results["table orders"][-1:] = orders(PAYMENTS[-1:], topic="retry")["table orders"]
+    report = judged_with_later_run(program_of(process, ORDERS), results, process)
+    assert report.verdict == "broken"
+    assert list(report_lines(report))[-1].endswith("--ignore orders.topic")
+    program = program_of(process, ORDERS, ignore=["orders.topic"])
+    assert judged_with_later_run(program, results, process).verdict == "ok"
 
 
 # --- dead letters -----------------------------------------------------------------------------
