@@ -129,7 +129,14 @@ def any_relay(request, postgres: str, databases: DatabaseRedirect) -> Iterator[T
         yield relay
 
 
-def failing(relay: TcpRelay, text: str, *, occurrence: int = 1, is_repeated: bool = False):
+def failing(
+    relay: TcpRelay,
+    text: str,
+    *,
+    occurrence: int = 1,
+    is_repeated: bool = False,
+    failure: Failure = Failure.DEADLOCK,
+):
     statement = read_statement(text.replace("%s", "1").encode())
     point = FaultPoint(
         target=Target(TargetKind.TCP, "$DB"),
@@ -138,7 +145,7 @@ def failing(relay: TcpRelay, text: str, *, occurrence: int = 1, is_repeated: boo
         occurrence=occurrence,
     )
     selector = RequestSelector(point, is_repeated=is_repeated)
-    return relay.inject_failure(Failure.DEADLOCK, selector=selector)
+    return relay.inject_failure(failure, selector=selector)
 
 
 def store_with_simple_queries(connection: psycopg.Connection) -> None:
@@ -183,16 +190,19 @@ def store_in_a_pipeline(connection: psycopg.Connection) -> None:
         store_in_a_pipeline,
     ],
 )
+@pytest.mark.parametrize(
+    ("failure", "sqlstate"), [(Failure.DEADLOCK, "40P01"), (Failure.STATEMENT_TIMEOUT, "57014")]
+)
 def test_each_statement_fails_as_on_the_server_and_can_be_retried(
-    postgres, databases, any_relay, store
+    postgres, databases, any_relay, store, failure, sqlstate
 ) -> None:
     relay = any_relay
     with connect(relay, databases.copy, autocommit=True) as connection:
         for text, occurrence in [(INSERT, 1), (INSERT, 2), (UPDATE, 1), ("commit", 1)]:
-            with failing(relay, text, occurrence=occurrence):
+            with failing(relay, text, occurrence=occurrence, failure=failure):
                 with pytest.raises(psycopg.Error) as raised:
                     store(connection)
-                assert raised.value.sqlstate == ("40001" if text == "commit" else "40P01")
+                assert raised.value.sqlstate == ("40001" if text == "commit" else sqlstate)
                 is_over = text == "commit" or store is store_with_executemany
                 status = TransactionStatus.IDLE if is_over else TransactionStatus.INERROR
                 assert connection.info.transaction_status == status

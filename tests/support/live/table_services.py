@@ -120,6 +120,17 @@ def rolls_back_and_retries(order):
 
 
 @service
+def retries_only_deadlocks(order):
+    while True:
+        try:
+            return execute(INSERT, order)
+        except psycopg.Error as error:
+            if error.sqlstate not in (None, "40001", "40P01"):  # A lost connection has no code.
+                return print("ignored:", error)
+            time.sleep(0.2)
+
+
+@service
 def loses_balance(order):
     execute(INSERT, order)
     ignoring_errors(ADD_TO_BALANCE, order)

@@ -7,6 +7,7 @@ import random
 
 import pytest
 
+from kcluster.tools.trials.checker.fault_points import Failure
 from kcluster.tools.trials.postgres import redirect as redirect_module
 from kcluster.tools.trials.postgres import sql_errors
 from kcluster.tools.trials.postgres.redirect import (
@@ -218,11 +219,11 @@ def inject(verb: str, requests: bytes, responses: bytes = b"", *, seed: int = 0)
     server gets after the StartupMessage, and what the client gets."""
     verbs = []
 
-    def should_fail(statement, content) -> bool:
+    def failure_of(statement, content) -> Failure | None:
         verbs.append(statement.name)
-        return statement.name == verb and statement.can_fail
+        return Failure.DEADLOCK if statement.name == verb and statement.can_fail else None
 
-    injector = SqlErrorInjector(should_fail)
+    injector = SqlErrorInjector(failure_of)
     start = SSL_REQUEST + STARTUP
     to_server = b"".join(map(injector.read_request, chunks_of(start + requests, seed)))
     to_client = b"".join(map(injector.read_response, chunks_of(responses, seed)))
@@ -296,14 +297,14 @@ def test_a_query_that_is_too_long_passes(monkeypatch) -> None:
 )
 def test_other_bytes_pass_unchanged(start) -> None:
     for seed in range(50):
-        injector = SqlErrorInjector(lambda *_: True)
+        injector = SqlErrorInjector(lambda *_: Failure.DEADLOCK)
         data = start + STARTUP + query("delete from t") + random.Random(seed).randbytes(100)
         assert b"".join(map(injector.read_request, chunks_of(data, seed))) == data
 
 
 @pytest.mark.parametrize("data", [b"\0", b"\0\0\0\x09ping", STARTUP[:-1]])
 def test_bytes_that_may_be_of_another_protocol_pass_at_once(data) -> None:
-    assert SqlErrorInjector(lambda *_: True).read_request(data) == data
+    assert SqlErrorInjector(lambda *_: Failure.DEADLOCK).read_request(data) == data
 
 
 @pytest.mark.parametrize(

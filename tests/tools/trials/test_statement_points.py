@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from unittest.mock import Mock
 
 import pytest
@@ -55,21 +56,35 @@ def with_statements(app: Scripted, monkeypatch) -> None:
 
 def test_only_statements_that_can_fail_get_sql_errors(app: Scripted, with_statements) -> None:
     code, printed, _ = app.command("--trial", "refuse")
-    faults = [text for run in app.sweep_runs for text, _, _ in run if " error " in text]
+    faults = [text for run in app.sweep_runs for text, _, _ in run if " got a " in text]
     assert sorted(faults) == [
         "COMMIT, the 4th of 4 requests to $DB, got a serialization error each time",
         "COMMIT, the 4th of 4 requests to $DB, got a serialization error once",
         "DELETE, one of the requests of many records to $DB, got a deadlock error each time",
-        "DELETE, one of the requests of many records to $DB, got a deadlock error once",
+        "DELETE, one of the requests of many records to $DB, got a statement timeout once",
         "INSERT, the 3rd of 4 requests to $DB, got a deadlock error each time",
-        "INSERT, the 3rd of 4 requests to $DB, got a deadlock error once",
+        "INSERT, the 3rd of 4 requests to $DB, got a statement timeout once",
     ]
     assert (code, "healthy connection" in printed) == (0, False)
     assert "only some records cause DELETE to $DB" in app.command("--trial=refuse", "-o", "wide")[1]
 
 
+def test_a_timeout_has_a_value_of_its_own_in_json(app: Scripted, with_statements) -> None:
+    _, report = app.report("--trial", "refuse")
+    tried = {point["request"].partition(",")[0]: point["tried"] for point in report["points"]}
+    assert tried["INSERT"] == ["got a statement timeout once", "got a deadlock error each time"]
+    assert tried["COMMIT"] == ["got a deadlock error once", "got a deadlock error each time"]
+
+
+def test_sql_errors_come_early_if_trials_run_one_at_a_time(app: Scripted, with_statements) -> None:
+    app.command("--jobs", "1")
+    faults = [text for run in app.sweep_runs for text, _, _ in run]
+    assert faults[0].endswith("got a statement timeout once")
+    assert all(" got a " in text for text in faults[:6])
+
+
 def test_a_loss_at_an_sql_error_fails_refuse(app: Scripted, with_statements) -> None:
-    fault = f"INSERT, the 3rd of 4 requests to $DB, {PointFailure.SQL_ERROR_ONCE}"
+    fault = f"INSERT, the 3rd of 4 requests to $DB, {PointFailure.SQL_TIMEOUT_ONCE}"
     app.at_points[fault] = lambda before, after: {"lifetimes": [finishes(before)]}
     code, printed, _ = app.command("--trial", "refuse")
     assert (code, f"lost when {fault}\n" in printed) == (11, True)
@@ -87,6 +102,9 @@ def test_statements_of_a_batch_fail_at_their_second_occurrence() -> None:
     [batch] = tracer.batch(5)
     assert batch.path == []
     assert [(point.name, point.occurrence) for point in batch.statements] == [("INSERT", 2)]
+    # No other sweep shows what a deadlock does to the earlier rows of a batch.
+    sweep = Sweep(PointFailure.SQL_ERROR_ONCE, DATABASE, [Trial("refuse", DATABASE)])
+    assert sweep.trial_at(batch.statements[0]).point_fault.failure == "got a deadlock error once"
 
 
 @pytest.mark.parametrize(
@@ -101,4 +119,7 @@ def test_the_gap_names_only_what_has_got_no_sql_error(texts, ends) -> None:
     tracer = tracer_after([PIPELINE, *statements(*texts)])
     trace = Trace(records=tracer.records, uncovered_statements=tracer.uncovered_statements)
     start = "$DB returned no error on a healthy connection"
-    assert tracing.describe_gaps(trace) == [start + end for end in ends]
+    gaps = tracing.describe_gaps(trace)
+    if texts:
+        assert re.findall(r"\((\w+)\)", gaps.pop()) == ["57014", "40P01", "40001"]
+    assert gaps == [start + end for end in ends]

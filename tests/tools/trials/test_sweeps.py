@@ -31,7 +31,11 @@ END_TXN = FaultPoint(target=COORDINATORS, name="EndTxn")
 BEGIN = "BEGIN, the 1st of 3 requests to $DB,"
 INSERT = "INSERT, the 2nd of 3 requests to $DB,"
 COMMIT = "COMMIT, the 3rd of 3 requests to $DB,"
-SQL_ERRORS = (PointFailure.SQL_ERROR_ONCE, PointFailure.SQL_ERROR_ALWAYS)
+SQL_ERRORS = (
+    PointFailure.SQL_TIMEOUT_ONCE,
+    PointFailure.SQL_ERROR_ONCE,
+    PointFailure.SQL_ERROR_ALWAYS,
+)
 RETRIED = Refusal(seconds=40, attempt_count=21, is_outlasted=True)
 
 

@@ -79,6 +79,10 @@ class FaultPoint(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.is_in_batch and self.occurrence == 1
 
     @property
+    def is_commit(self) -> bool:
+        return self.name in ("COMMIT", "END")
+
+    @property
     def sends_data_later(self) -> bool:
         """Whether the first response to the request only asks for its data, as that to COPY FROM
         STDIN of PostgreSQL or to LOAD DATA LOCAL of MySQL does."""
@@ -112,6 +116,13 @@ class Failure(enum.Enum):
     LOSE_RESPONSE = "a request to {} takes effect, and its connection is reset"
     HOLD_RESPONSE = "a request to {} takes effect, and its response waits"
     DEADLOCK = "a statement to {} gets a deadlock error"
+    STATEMENT_TIMEOUT = "a statement to {} gets a statement timeout"
+
+    @property
+    def is_sql_error(self) -> bool:
+        """Whether a statement gets an error that aborts its transaction, on a connection that stays
+        healthy. For a COMMIT, the error is always a serialization failure."""
+        return self in (Failure.DEADLOCK, Failure.STATEMENT_TIMEOUT)
 
     @property
     def is_of_response(self) -> bool:
@@ -133,6 +144,7 @@ class PointFailure(enum.StrEnum):
     RESPONSE_LOST = "lost its response", Failure.LOSE_RESPONSE
     KILL_BEFORE = "waited, and the program was killed", Failure.DROP
     KILL_AFTER = "took effect, and the program was killed", Failure.HOLD_RESPONSE
+    SQL_TIMEOUT_ONCE = "got a statement timeout once", Failure.STATEMENT_TIMEOUT
     SQL_ERROR_ONCE = "got a deadlock error once", Failure.DEADLOCK
     SQL_ERROR_ALWAYS = "got a deadlock error each time", Failure.DEADLOCK
 
@@ -144,9 +156,7 @@ class PointFailure(enum.StrEnum):
 
     @property
     def is_sql_error(self) -> bool:
-        """Whether a statement gets an error that aborts its transaction, on a connection that stays
-        healthy."""
-        return self.effect is Failure.DEADLOCK
+        return self.effect.is_sql_error
 
     @property
     def is_lasting(self) -> bool:
@@ -168,7 +178,7 @@ class PointFault(msgspec.Struct, frozen=True):
     @property
     def description(self) -> str:
         failure = self.failure.value
-        if self.point.name in ("COMMIT", "END"):
+        if self.point.is_commit:
             failure = failure.replace("deadlock", "serialization")
         return f"{self.point.description} {failure}"
 

@@ -13,6 +13,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from kcluster.tools.trials.checker.fault_points import Failure
 from kcluster.tools.trials.request_shapes.byte_stream import HEAD_BYTES
 from kcluster.tools.trials.request_shapes.postgres import (
     STATEMENT_BYTES_MAX,
@@ -44,8 +45,11 @@ _WRITING_VERBS: Final = ("INSERT", "UPDATE", "DELETE", "MERGE", "COPY")
 _UNKNOWN_STATEMENT: Final = Statement("", 0, Role.UNCOVERED)
 """It stands for a prepared statement whose Parse the injector has not seen, or has forgotten."""
 
-# The codes are those of postgresql.org/docs/current/mvcc-serialization-failure-handling.html.
+# The codes are those of postgresql.org/docs/current/errcodes-appendix.html.
 _DEADLOCK: Final = build_error(severity="ERROR", sqlstate="40P01", text="deadlock detected")
+_TIMEOUT: Final = build_error(
+    severity="ERROR", sqlstate="57014", text="canceling statement due to statement timeout"
+)
 _SERIALIZATION_FAILURE: Final = build_error(
     severity="ERROR",
     sqlstate="40001",
@@ -57,15 +61,16 @@ class SqlErrorInjector:
     """Reads all bytes of one connection, and returns what the other side gets in their place. It
     accepts any bytes, and changes none unless they are PostgreSQL's protocol without encryption."""
 
-    def __init__(self, should_fail: Callable[[Statement, bytes], bool]) -> None:
-        """`should_fail` is called for each statement that the server is to execute, with its text
-        or its parameters. It may return True only if the statement `can_fail`."""
+    def __init__(self, failure_of: Callable[[Statement, bytes], Failure | None]) -> None:
+        """`failure_of` is called for each statement that the server is to execute, with its text
+        or its parameters. It may return an SQL error only if the statement `can_fail`."""
         self.error_count = 0
         """How many injected errors the program has got."""
         self.open_writes: set[int] = set()
         """The digests of the writes that a failure would undo now: those of the open transaction,
         since its last savepoint."""
-        self._should_fail = should_fail
+        self._failure_of = failure_of
+        self._last_failure: Failure | None = None
         self._requests = RequestParser(STATEMENT_BYTES_MAX, read_statement)
         self._responses = MessageSplitter(
             dict.fromkeys(("E", "Z", *_ROLLBACK_RESPONSES, *_ASYNCHRONOUS_RESPONSES), HEAD_BYTES)
@@ -144,7 +149,9 @@ class SqlErrorInjector:
             statement = replace(statement, role=Role.ROLLBACK)
         if role in (Role.BEGIN, Role.COMMIT, Role.ROLLBACK):
             self._is_in_transaction = role is Role.BEGIN
-        fails = self._should_fail(statement, content)
+        failure = self._failure_of(statement, content)
+        self._last_failure = failure or self._last_failure
+        fails = failure is not None
         assert statement.can_fail or not fails
         if not self._is_in_transaction or statement.name == "SAVEPOINT":
             self.open_writes = set()
@@ -172,7 +179,7 @@ class SqlErrorInjector:
     def _change_error(self, error: Piece) -> bytes:
         if error.is_whole and _STATEMENT_MARKER in error.data:
             self.error_count += 1
-            return _DEADLOCK
+            return _DEADLOCK if self._last_failure is Failure.DEADLOCK else _TIMEOUT
         is_query = _COMMIT_QUERY_MARKER in error.data
         if self._failing_commit_count and (is_query or _COMMIT_PORTAL_MARKER in error.data):
             self.error_count += 1

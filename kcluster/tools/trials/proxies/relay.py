@@ -270,13 +270,12 @@ class TcpRelay:
                 side.close()
 
     def _make_link(self, connection: asyncio.Task[Any]) -> _Link:
-        def should_fail(statement: Statement, content: bytes) -> bool:
-            fails = self._note_statement(statement, content)
-            if fails:
+        def failure_of(statement: Statement, content: bytes) -> Failure | None:
+            if failure := self._note_statement(statement, content):
                 self._undone_statements |= {statement.digest, *sql_errors.open_writes}
-            return fails
+            return failure
 
-        sql_errors = SqlErrorInjector(should_fail)
+        sql_errors = SqlErrorInjector(failure_of)
         redirector = Redirector(self._redirect) if self._redirect else None
         return _Link(task=connection, redirector=redirector, sql_errors=sql_errors)
 
@@ -315,19 +314,20 @@ class TcpRelay:
             link.may_be_due = count <= ALWAYS_ASKED or count.bit_count() == 1
         return shape
 
-    def _note_statement(self, statement: Statement, content: bytes) -> bool:
-        """Count a statement of PostgreSQL, and return whether it gets an SQL error."""
+    def _note_statement(self, statement: Statement, content: bytes) -> Failure | None:
+        """Count a statement of PostgreSQL, and return its SQL error if it gets one."""
         if len(self._watched_statements) < WATCHED_MAX:
             self._watched_statements.append(statement)
         self._undone_statements.discard(statement.digest)
-        if self._failure is not Failure.DEADLOCK:
-            return False
+        if not (self._failure and self._failure.is_sql_error):
+            return None
         assert self._selector is not None
-        return self._selector.selects(statement, content) and statement.can_fail
+        is_selected = self._selector.selects(statement, content)
+        return self._failure if is_selected and statement.can_fail else None
 
     def _failure_of(self, shape: RequestShape | None, chunk: bytes) -> Failure | None:
         """Return the failure that applies to a chunk that the program has sent."""
-        if self._failure is Failure.DEADLOCK:
+        if self._failure and self._failure.is_sql_error:
             return None
         if self._failure is None or self._selector is None:
             return self._failure

@@ -38,8 +38,9 @@ class Task(msgspec.Struct, frozen=True, eq=False, kw_only=True):
 
 
 def in_order(tasks: Iterable[Task], jobs: int) -> list[Task]:
-    """Put the most revealing trials first. If the others run one at a time, the quickest comes
-    first, so that a loss shows early. Otherwise the longest does, so that all end together.
+    """Put the most revealing trials first. If the others run one at a time, the SQL errors
+    follow, and then the quickest, so that a loss shows early. Otherwise the longest comes first, so
+    that all end together.
 
     A sweep that has no estimate before the trace counts as the shortest other sweep.
     """
@@ -53,8 +54,10 @@ def in_order(tasks: Iterable[Task], jobs: int) -> list[Task]:
             return MOST_REVEALING.index(trial.scenario_id), not trial.target.is_dependency, 0
         seconds = sum(task.estimates_s)
         if isinstance(trial, Sweep):
+            if jobs == 1 and trial.failure.is_sql_error:
+                return len(MOST_REVEALING), trial.failure.is_lasting, seconds
             seconds = max(seconds, shortest_sweep_s)
-        return len(MOST_REVEALING), False, seconds if jobs == 1 else -seconds
+        return len(MOST_REVEALING) + 1, False, seconds if jobs == 1 else -seconds
 
     return sorted(tasks, key=priority)
 

@@ -79,7 +79,7 @@ class Sweep(msgspec.Struct, frozen=True):
 
     def _is_due_at(self, point: FaultPoint) -> bool:
         if self.failure is PointFailure.SQL_ERROR_ALWAYS:
-            return point.is_rare or not point.is_in_batch
+            return _gets_lasting_sql_error(point)
         return self.failure in _FAILURES_IN_BATCHES or not point.is_in_batch
 
     def trial_at(self, point: FaultPoint) -> Trial:
@@ -90,7 +90,16 @@ class Sweep(msgspec.Struct, frozen=True):
         target_trials = [trial for trial in self.trials if trial.target == point.target]
         trial = (target_trials or self.trials)[0]
         fault = PointFault(point, self.failure)
+        # Many programs retry only deadlocks. So a statement that gets a deadlock error in the other
+        # sweep gets a timeout in this one.
+        has_deadlock = _gets_lasting_sql_error(point) and not point.is_commit
+        if self.failure is PointFailure.SQL_ERROR_ONCE and has_deadlock:
+            fault = PointFault(point, PointFailure.SQL_TIMEOUT_ONCE)
         return replace(trial, is_single=not point.is_in_batch, point_fault=fault)
+
+
+def _gets_lasting_sql_error(point: FaultPoint) -> bool:
+    return point.is_rare or not point.is_in_batch
 
 
 def sweeps_of(trials: Sequence[Trial], profile: Profile) -> list[Sweep]:

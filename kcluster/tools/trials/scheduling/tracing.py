@@ -127,6 +127,11 @@ def describe_gaps(trace: Trace) -> list[str]:
         for name, verbs in sorted(trace.uncovered_statements.items())
         if verbs
     ]
+    if any(record.statements for record in trace.records):
+        gaps.append(
+            "the trial refuse sends no SQL errors other than a statement timeout (57014), a"
+            " deadlock (40P01), and at COMMIT a serialization failure (40001)"
+        )
     rare = {
         f"{point.name or 'a request'} to {point.target.name}" for point in points if point.is_rare
     }
