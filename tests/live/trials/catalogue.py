@@ -65,6 +65,12 @@ CATALOGUE = [
     Entry("fed-before exit records no-keys", BROKEN, "hold-one", "lost", f"{ONE} {SOON}"),
     Entry("fed-after ignore records plain-text", BROKEN, "refuse", "lost", SOON),
     Entry("fed-after skip outbox equal-values", BROKEN, "refuse", "lost", f"{FIVE} {SOON}"),
+    # After a kill, a batch has repeated records and new ones.
+    Entry("after exit unique-rows drops-known-batch", BROKEN, "no-commit", "lost", **QUICK),
+    Entry("after exit unique-rows drops-known-batch job", BROKEN, "no-commit", "lost"),
+    Entry("after exit inbox-balances drops-known-batch", BROKEN, "no-commit", "lost"),
+    Entry("after exit unique-rows drops-known-batch one-by-one", HELD, "no-commit", "", ONCE),
+    Entry("after exit inbox-balances job", HELD, "no-commit", "", ONCE),
     # A service that commits after its results are stored loses none.
     Entry("after exit records", HELD, "hold-one refuse", **ALL),
     Entry("after forever records plain-text", HELD, "hold-one refuse", **ALL),

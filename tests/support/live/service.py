@@ -240,6 +240,10 @@ class Service:
                     return
                 if "reports-malformed" in self.habits:
                     self.write([Write("out", key, FAILED)])
+        if "drops-known-batch" in self.habits:
+            stored = self.database.execute("select name from results union select id from inbox")
+            if {name for (name,) in stored} & {order.id for order in orders}:
+                return
         writes = [write for order in orders for write in self.writes_of(order)]
         if self.shape == "late-topic":
             self.write([write for write in writes if write.topic == "out"])

@@ -11,6 +11,7 @@ HABITS = {
     "sticks": "It never gets past a malformed record.",
     "unchecked": "It flushes after each write, looks at no delivery report, and catches no error.",
     "drops-batch": "A malformed record makes it drop all records that it has read with it.",
+    "drops-known-batch": "It drops a whole batch if its database has one of these orders.",
     "fails-batch": "At a malformed record, it writes a failure for each record of that batch.",
     "reports-malformed": "It writes a failure for a malformed record.",
     "times-out": "Its producer gives up a write after 7 s.",

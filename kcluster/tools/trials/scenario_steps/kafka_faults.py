@@ -39,8 +39,10 @@ GARBAGE: Final = InputRecord(0, b"this is not JSON \xff", b"kcluster-garbage")
 
 def kill_before_commit(context: TrialContext) -> None:
     """Kill the program after it has stored results but before its commit, to see what happens when
-    input is read again."""
+    input is read again together with new input."""
     run = context.run
+    if not context.is_second_try:  # The fault may need the last record.
+        context.phases = context.phases.with_later_input()
     context.run_until_fault_point()
     with contextlib.ExitStack() as stack:
         if topics := context.profile.target_topics:
@@ -66,7 +68,10 @@ def kill_before_commit(context: TrialContext) -> None:
             context.feed_until_commit_fault(commits)
         run.note("it has stored results, but its commit is not stored")
         run.kill()
-    run.restart()
+    run.observe()  # A commit that was stored before the kill belongs to the fault.
+    context.end_fault()
+    if not run.instance.is_started:  # New input starts a job.
+        run.restart()
 
 
 def kill_before_first_commit(context: TrialContext) -> None:

@@ -44,6 +44,13 @@ class InputPhases(msgspec.Struct, frozen=True):
     under: list[Line]
     after: list[Line]
 
+    def with_later_input(self) -> InputPhases:
+        """Move the last record behind the repair, if no input is there and the fault keeps some.
+        More records could overwrite all the results that show a loss."""
+        if self.after or len(self.under) <= 1:
+            return self
+        return InputPhases(self.before, self.under[:-1], self.under[-1:])
+
 
 def trials_of(scenario_id: str, profile: Profile) -> list[Trial]:
     """Return the runs of a scenario: one for each of its targets, and further ones with a single
