@@ -82,7 +82,11 @@ def test_app(
         "--postgres NAME[:PORT]",
         "Variable with the address of a PostgreSQL database, in a form that --dependency takes."
         " Each run gets a copy of the database, whose tables are results, and the trials make it"
-        " fail. The database itself is not changed. It must have no session at the start, and at"
+        " fail through a proxy. An address in a file or in the code still leads to the real"
+        " database. A session of the program there ends the test without a verdict, perhaps after"
+        " its first writes. Short sessions, other roles, Unix sockets and ports behind Docker get"
+        " through; the report then names the real tables that anybody has written to, and the exit"
+        " code stays. The database must have no session at the start, and at"
         " most 256 MiB. The user must own it and have CREATEDB. What the address leaves out comes"
         " from PGDATABASE, PGUSER, PGPASSWORD and ~/.pgpass. For a server on another machine, add"
         " its host, as in DATABASE_URL@db.example.com. Can be repeated.",
@@ -104,7 +108,7 @@ def test_app(
         "--dependency NAME[:PORT]",
         "Variable with the URL, connection string or HOST:PORT of a database or an HTTP service"
         " that the trials make fail, or two variables with its host and its port, as in"
-        " DB_HOST:DB_PORT. The program gets the address of a relay in its place, on PORT if that is"
+        " DB_HOST:DB_PORT. The program gets the address of a proxy in its place, on PORT if that is"
         " a number. {run} in the address, or in a variable such as DB_NAME beside such a pair,"
         " becomes the number of the run, and then also in the commands. Can be repeated.",
     ),

@@ -43,7 +43,7 @@ from kcluster.tools.trials.printing.progress_log import ProgressLog, describe_es
 from kcluster.tools.trials.proxies import dependencies
 from kcluster.tools.trials.report import Report
 from kcluster.tools.trials.runs.reference_runs import is_batch_job, run_reference
-from kcluster.tools.trials.runs.run import ProgramExited
+from kcluster.tools.trials.runs.run import ProgramExited, RunsCancelled
 from kcluster.tools.trials.runs.shared_setup import SharedSetup
 from kcluster.tools.trials.scheduling.trial_runner import TrialRunner, run_in_parallel
 from kcluster.world import platform
@@ -112,16 +112,8 @@ def run_test_plan(
     setup = _prepare(plan, on_progress, warn)
     histories = setup.histories
     reported: set[str] = set()
-    interrupt = None
     try:
-        try:
-            with dependencies.open_databases(setup.dependencies, setup.warn):
-                _run_all(setup, scenario_ids, begun_s)
-        except (Unhealthy, TimedOut) as error:
-            histories.problem = verdict.describe_problem(error, histories)
-        except KeyboardInterrupt as error:
-            histories.problem = Problem("the command was interrupted")
-            interrupt = error
+        interrupt = _fill_histories(setup, scenario_ids, begun_s)
         report = verdict.judge(histories)
         reported = {trial.cluster for trial in report.trials if interrupt is None}
     finally:
@@ -141,6 +133,36 @@ def run_test_plan(
     if interrupt is not None:
         raise Interrupted(report) from interrupt
     return report
+
+
+def _fill_histories(
+    setup: SharedSetup, scenario_ids: Sequence[str], begun_s: float
+) -> KeyboardInterrupt | None:
+    """Make all runs, and record how they have ended. Returns the exception of a Ctrl-C."""
+    histories = setup.histories
+    interrupt = None
+    try:
+        with dependencies.open_databases(setup.dependencies, setup.warn):
+            _run_all(setup, scenario_ids, begun_s)
+    except (Unhealthy, TimedOut) as error:
+        histories.problem = verdict.describe_problem(error, histories)
+    except KeyboardInterrupt as error:
+        histories.problem = Problem("the command was interrupted")
+        interrupt = error
+    except RunsCancelled:
+        assert setup.bypasses
+    except Exception:  # No report follows this error.
+        for table in dependencies.changed_source_tables(setup.dependencies):
+            setup.warn(f"the program may have written to the real database {table}")
+        raise
+    histories.changed_source_tables = dependencies.changed_source_tables(setup.dependencies)
+    if setup.bypasses:
+        histories.problem = setup.bypasses[0]
+        # Rows that a trial lacks may be in the real database, so they prove no loss.
+        histories.discarded += histories.trials + histories.cut_off
+        histories.trials = []
+        histories.cut_off = []
+    return interrupt
 
 
 def _run_all(setup: SharedSetup, scenario_ids: Sequence[str], begun_s: float) -> None:
@@ -272,7 +294,7 @@ def _what_runs_share(setup: SharedSetup) -> str:
         return "--port is fixed; let the program read KAFKA_BOOTSTRAP_SERVERS"
     for service in services:
         if service.port:
-            return f"the relay's port is fixed; let the program read {service.name}"
+            return f"the proxy's port is fixed; let the program read {service.name}"
     if plan.reset and plan.postgres and not (shared or setup.has_database_per_run):
         why = "they may share what --reset deletes; leave it out, as a copy is new, or give --jobs"
         return "" if plan.jobs else why

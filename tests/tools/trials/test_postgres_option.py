@@ -138,11 +138,35 @@ def test_the_line_of_the_source_in_the_password_file_counts(export, tmp_path: Pa
         ({"DATABASE_URL": "r2dbcs:postgresql://localhost/shop"}, "encrypted"),
         ({"DATABASE_URL": "Host=localhost;Database=shop;SSL Mode=VerifyCA"}, "encrypted"),
         ({"PGSSLMODE": "verify-ca"}, "unset PGSSLMODE"),
+        ({"DATABASE_URL": URL + "?channel_binding=require"}, "without channel_binding=require"),
+        (
+            {"DATABASE_URL": URL + "?sslmode=require&channel_binding=require"},
+            "without sslmode=require and channel_binding=require",
+        ),
+        ({"DATABASE_URL": "Host=localhost;Database=shop;Channel Binding=Require"}, "encrypted"),
+        ({"PGCHANNELBINDING": "require"}, "unset PGCHANNELBINDING"),
+        ({"DATABASE_URL": "postgresql:///shop"}, "Unix socket"),
+        ({"DATABASE_URL": "postgresql://%2Fsockets/shop"}, "Unix socket"),
+        ({"DATABASE_URL": URL + "?host=/sockets"}, "Unix socket"),
+        ({"DATABASE_URL": "host=/sockets dbname=shop"}, "Unix socket"),
     ],
 )
 def test_an_unusable_address_is_refused(variables: dict, expected: str, export) -> None:
     export(**variables)
     assert expected in refusal()
+
+
+def test_a_socket_in_the_variable_of_the_host_is_named(export) -> None:
+    export(DATABASE_URL="", DB_HOST="/sockets", DB_PORT="5432", DB_NAME="shop")
+    assert "$DB_HOST names a Unix socket" in refusal("DB_HOST:DB_PORT")
+    for host in ("localhost", "::1"):
+        export(DB_HOST=host)
+        assert parse("DB_HOST:DB_PORT")
+
+
+def test_channel_binding_may_be_preferred(export) -> None:
+    export(DATABASE_URL=URL + "?channel_binding=prefer", PGCHANNELBINDING="prefer")
+    assert parse()
 
 
 def test_the_address_overrides_the_variable_for_tls(export) -> None:

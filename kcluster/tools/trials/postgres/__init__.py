@@ -2,7 +2,7 @@
 
 The package has these words of its own:
 
-source     the user's database, which kcluster only copies
+source     the user's database, which kcluster only copies and watches
 template   the one copy of the source, from which all other copies are made
 initial    a copy that stays unchanged, and shows what each run has begun with
 creator    one command, as the server knows it: a number in the names of its copies, and a lock
@@ -19,6 +19,7 @@ table_results     gives a run the results in its tables
 copies            makes the copies of one source, and drops them: begin here
 connections       connects to the server, and explains why that fails
 source_checks     refuses a source that cannot be copied, or whose copy would not be isolated
+source_writes     finds the tables of the source that were written to during the test
 properties        gives a copy the privileges and the settings of the source
 ownership         marks the copies, and drops only databases with that mark
 table_reader      reads what a run has changed in its copy

@@ -1,4 +1,4 @@
-"""Connects to the server of the source, never to the source itself, and explains why that fails."""
+"""Connects to the server of the source, and explains why that fails."""
 
 from __future__ import annotations
 
@@ -30,9 +30,8 @@ _DATABASE_REFUSED: Final = re.compile(r'database ".*" (does not exist|is not)|de
 
 
 def connect(source: SourceDatabase, database: str, sslmode: str = "disable") -> Connection:
-    """Open an autocommit connection to another database on the source's server. By default it is
+    """Open an autocommit connection to a database on the source's server. By default it is
     not encrypted, like those of the program. Raises psycopg.Error."""
-    assert database != source.name, "a session on the source would keep others from copying it"
     connection = psycopg.connect(
         host=source.host,
         hostaddr="",
@@ -108,7 +107,7 @@ def explain_failed_connection(source: SourceDatabase, error: psycopg.Error) -> I
     if "pg_hba.conf" in why:
         rule = f"`host all {source.user} all scram-sha-256` as the first line of its pg_hba.conf"
         if _accepts_tls(source):
-            why = "the relay has to read each connection, to lead it to the copy of the database"
+            why = "the proxy has to read each connection, to lead it to the copy of the database"
             return InvalidInput(f"{server} accepts only TLS", why, f"{rule}, and reload it")
         what = f"{server} does not let user {source.user} connect to other databases"
         return InvalidInput(what, why, f"{rule}, and reload it")

@@ -3,7 +3,7 @@
     source --> template --> initial, and one copy for each run
 
 The source is copied only once, because PostgreSQL cannot copy a database that has a session. The
-command's own sessions are on the initial copy, so they keep nobody from copying another database.
+command's lasting sessions are on the initial copy, so they keep nobody from copying a database.
 
 Worker threads send all statements that create or drop. Ctrl-C reaches only the main thread, so it
 cannot cancel one of them: a cancelled DROP DATABASE would leave a database without its mark.
@@ -30,6 +30,7 @@ from kcluster.tools.trials.postgres.properties import (
     read_properties,
 )
 from kcluster.tools.trials.postgres.source import SourceDatabase
+from kcluster.tools.trials.postgres.source_writes import SourceWrites
 
 WORKERS: Final = 4
 """How many copies are created or dropped at once. Both wait in one queue, so the copies of finished
@@ -75,6 +76,8 @@ class DatabaseCopier:
         self.source = source
         self.peak_connection_count = 0
         """The most connections that one instance of the program has had at once."""
+        self.writes: SourceWrites | None = None
+        """The writes to the source between `open` and `close`. None until `open` has succeeded."""
         self._creator = ownership.new_creator()
         self._template = ownership.copy_name(self._creator, "template")
         self._initial = ownership.copy_name(self._creator, "initial")
@@ -128,6 +131,7 @@ class DatabaseCopier:
                 raise connections.explain_failed_connection(source, error) from None
         with self.lend_initial() as initial:
             source_checks.check_isolated(initial, source)
+        self.writes = SourceWrites(source)
 
     def _create_template(self, connection: Connection, owner: str) -> None:
         """Nobody may connect to the template, or an IDE that lists all databases would block it."""
@@ -236,6 +240,19 @@ class DatabaseCopier:
             what = f"the server of ${self.source.variable} does not answer"
             raise self._unhealthy(what, error) from None
 
+    def source_client_ports(self) -> set[int]:
+        """Return the client ports of the sessions on the source. A Unix socket has none, and the
+        server hides those of other roles from an ordinary user. Raises Unhealthy."""
+        query = "SELECT client_port FROM pg_stat_activity WHERE datname = %s AND client_port > 0"
+        try:
+            with self._keeping:
+                self._keeper = self._alive_or_new(self._keeper)
+                self._keeper.execute(_MAINTENANCE_SETTINGS)
+                return {port for (port,) in self._keeper.execute(query, [self.source.name])}
+        except psycopg.Error as error:
+            what = f"the sessions on {self.source.title} cannot be listed"
+            raise self._unhealthy(what, error) from None
+
     # --- the end --------------------------------------------------------------------------
 
     def close(self) -> None:
@@ -272,6 +289,8 @@ class DatabaseCopier:
                 ownership.drop_leftovers(connection)
         except psycopg.Error as error:
             self._warn_of_leftover(ownership.copy_name(self._creator, "*"), error)
+        if self.writes:
+            self.writes.compare()
 
     def _drop_own_copies(self, connection: Connection) -> None:
         for name, creator in ownership.find_copies(connection).items():

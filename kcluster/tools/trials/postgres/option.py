@@ -10,11 +10,13 @@ from kcluster.basics.extras import missing_extra_error, require_extra
 from kcluster.errors import InvalidInput
 from kcluster.tools.trials.plan import RUN_NUMBER, TrialPlan
 from kcluster.tools.trials.postgres import other_addresses
-from kcluster.tools.trials.postgres.source import SourceDatabase, find_source, is_loopback
-from kcluster.tools.trials.proxies.dependency_options import (
-    Dependency,
-    check_address,
+from kcluster.tools.trials.postgres.source import (
+    SourceDatabase,
+    check_not_socket,
+    find_source,
+    is_loopback,
 )
+from kcluster.tools.trials.proxies.dependency_options import Dependency, check_address
 
 
 def with_copiers(
@@ -44,7 +46,7 @@ def with_copiers(
         other_addresses.check_texts(source, plan.shell_words)
         port, *other_ports = {member.port for member in (first, *aliases) if member.port} or {0}
         if other_ports:
-            what = f"{source.title} has one relay, which cannot have two ports"
+            what = f"{source.title} has one proxy, which cannot have two ports"
             raise InvalidInput(what, "", "the same port for all of its variables")
         if are_defaults_free and other_addresses.do_defaults_lead_to(source):
             are_defaults_free = False
@@ -76,6 +78,7 @@ def _find_source(dependency: Dependency) -> SourceDatabase:
             "each run gets a copy of one database",
             "the name of the database that has the schema, without {run}",
         )
+    check_not_socket(dependency.variable, dependency.variables[dependency.variable])
     check_address(dependency)
     address = dependency.read_address()
     source = find_source(dependency.variable, address, dependency.common_prefix)

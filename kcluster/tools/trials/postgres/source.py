@@ -29,6 +29,7 @@ _DATABASE_WORDS: Final = ("NAME", "DATABASE", "DB", "DBNAME", "DB_NAME", "DATABA
 """The words that mark the variable of a database, where the variable of its host has HOST."""
 _PASSWORD_LINE: Final = re.compile(":".join([r"((?:[^:\\]|\\.)*)"] * 5))
 """A line of the password file is HOST:PORT:DATABASE:USER:PASSWORD."""
+_CHANNEL_BINDING: Final = re.compile(r"(?i)\bchannel[_ ]?binding *= *'?require'?")
 _UNSENDABLE: Final = re.compile(r"[\0\ud800-\udfff]")
 
 
@@ -86,6 +87,18 @@ def database_beside(prefix: str) -> str:
     return next((values[name] for name in names if values.get(name)), "")
 
 
+def check_not_socket(variable: str, text: str) -> None:
+    """Raises InvalidInput if an address or a host stands for a Unix socket."""
+    parts = read_postgres_address(text)
+    hosts = [host for host, _ in parts.endpoints] if parts else [text]
+    if any(host[:1] in ("", "/", "@") for host in hosts):
+        raise InvalidInput(
+            f"${variable} names a Unix socket, or no host",
+            "the proxy that leads the program to its copy works only over TCP",
+            f"the host localhost in {variable}, and a password if the server then asks for one",
+        )
+
+
 def find_source(variable: str, address: DependencyAddress, prefix: str = "") -> SourceDatabase:
     """Return the database at the address in a variable. `prefix` is how the variables of a host and
     a port both begin. Raises InvalidInput."""
@@ -100,10 +113,10 @@ def find_source(variable: str, address: DependencyAddress, prefix: str = "") -> 
     if parts.service or os.environ.get("PGSERVICE"):
         raise InvalidInput(
             f"${variable} cannot be used together with a connection service",
-            "the service file could lead the program around the relay, to the real database",
+            "the service file could lead the program around the proxy, to the real database",
             "an address without `service`, and unset PGSERVICE",
         )
-    _check_plain(variable, parts)
+    _check_plain(variable, parts, address.text)
     # For an address with a user and no database, drivers take the user's name.
     name = parts.database or database_beside(prefix) or os.environ.get("PGDATABASE") or parts.user
     if not name:
@@ -126,14 +139,15 @@ def find_source(variable: str, address: DependencyAddress, prefix: str = "") -> 
     )
 
 
-def _check_plain(variable: str, parts: PostgresAddress) -> None:
+def _check_plain(variable: str, parts: PostgresAddress, text: str) -> None:
     """Raises InvalidInput if the program would insist on an encrypted connection."""
     what = f"${variable} requires an encrypted connection"
-    why = "the relay has to read each connection, to lead it to the copy of the database"
-    if parts.encryption_setting:
-        raise InvalidInput(what, why, f"the address without {parts.encryption_setting}")
+    why = "the proxy has to read each connection, to lead it to the copy of the database"
+    settings = [parts.encryption_setting, *_CHANNEL_BINDING.findall(text)]
+    if named := " and ".join(filter(None, settings)):
+        raise InvalidInput(what, why, f"the address without {named}")
     tls_variables = [] if parts.has_tls_setting else ["PGSSLMODE", "PGREQUIRESSL"]
-    for name in (*tls_variables, "PGGSSENCMODE"):
+    for name in (*tls_variables, "PGGSSENCMODE", "PGCHANNELBINDING"):
         if requires_encryption(os.environ.get(name, "")):
             raise InvalidInput(f"{what}, because of {name}", why, f"unset {name}")
 

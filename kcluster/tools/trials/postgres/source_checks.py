@@ -26,6 +26,15 @@ CLOSING_SESSION_S: Final = 0.5
 POLL_S: Final = 0.05
 NAMES_MAX: Final = 5
 
+_CLOSE_HINT: Final = (
+    "close these sessions, such as psql, an IDE or the running service; they can connect again as"
+    " soon as the test has begun"
+)
+_WORKER_HINT: Final = (
+    "for a background worker, as of TimescaleDB, pg_cron or a subscription, use a database without"
+    " that extension or subscription, or --dependency with --state and --reset, which needs no copy"
+)
+
 
 def check_server(connection: Connection, source: SourceDatabase) -> None:
     """Raises InvalidInput unless databases can be created and dropped through this connection."""
@@ -87,30 +96,30 @@ def check_unused(connection: Connection, source: SourceDatabase) -> None:
     """Raises InvalidInput if the source has sessions, for which CREATE DATABASE would wait 5 s."""
     clock.wait_until(lambda: not _list_sessions(connection, source), CLOSING_SESSION_S, POLL_S)
     if sessions := _list_sessions(connection, source):
-        raise in_use_error(source, f"it has {join_truncated(sessions, NAMES_MAX)}")
+        hint = "; ".join(dict.fromkeys(hint for hints in sessions.values() for hint in hints))
+        raise in_use_error(source, f"it has {join_truncated(list(sessions), NAMES_MAX)}", hint)
 
 
-def in_use_error(source: SourceDatabase, why: str) -> InvalidInput:
-    return InvalidInput(
-        f"{source.title} is in use, so PostgreSQL cannot copy it",
-        why,
-        "close these sessions, such as psql, an IDE or the running service; they can connect again"
-        " as soon as the test has begun",
-    )
+def in_use_error(source: SourceDatabase, why: str, hint: str = _CLOSE_HINT) -> InvalidInput:
+    return InvalidInput(f"{source.title} is in use, so PostgreSQL cannot copy it", why, hint)
 
 
-def _list_sessions(connection: Connection, source: SourceDatabase) -> list[str]:
-    """Describe the sessions on the source. Autovacuum has no user, and CREATE DATABASE stops it.
-    Another command uses the source only briefly, as its maintenance database."""
+def _list_sessions(connection: Connection, source: SourceDatabase) -> dict[str, list[str]]:
+    """Describe the sessions on the source, each with its hints. Autovacuum has no user, and CREATE
+    DATABASE stops it. Another command uses the source only briefly."""
     rows = connection.execute(
-        """SELECT pid, application_name, usename FROM pg_stat_activity
+        """SELECT pid, application_name, usename, backend_type, client_port FROM pg_stat_activity
         WHERE datname = %s AND usesysid IS NOT NULL AND application_name <> %s ORDER BY pid""",
         [source.name, APPLICATION_NAME],
     )
-    return [
-        f"session {pid} ({application or 'no application name'}, user {user})"
-        for pid, application, user in rows
-    ]
+    sessions = {}
+    for pid, application, user, kind, port in rows:
+        if kind and port is None:
+            sessions[f"background worker {pid} ({kind})"] = [_WORKER_HINT]
+        else:  # The server hides the kind of another role's session from an ordinary user.
+            title = f"session {pid} ({application or 'no application name'}, user {user})"
+            sessions[title] = [_CLOSE_HINT] if kind else [_CLOSE_HINT, _WORKER_HINT]
+    return sessions
 
 
 def check_isolated(copy: Connection, source: SourceDatabase) -> None:

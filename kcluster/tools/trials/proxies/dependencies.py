@@ -86,6 +86,12 @@ def open_databases(
         yield
 
 
+def changed_source_tables(dependencies: Iterable[Dependency]) -> list[str]:
+    """Return the tables of the real databases that were written to within `open_databases`."""
+    counted = [service.copier.writes for service in dependencies if service.copier]
+    return [table for writes in counted if writes for table in writes.changed_tables]
+
+
 def count_runs_within_connections(dependencies: Iterable[Dependency]) -> dict[str, int]:
     """Return for each database of `--postgres` how many runs at once its server has connections
     for, at least one. Raises Unhealthy."""
@@ -217,7 +223,7 @@ class DependencyRelays(contextlib.ExitStack[bool | None]):
                         redirect=self._redirects.get(name),
                     )
                 except OSError as error:
-                    what = f"the relay of {name} cannot listen on port {dependency.port}"
+                    what = f"the proxy of {name} cannot listen on port {dependency.port}"
                     raise InvalidInput(what, os.strerror(error.errno or 0)) from None
                 self.callback(_close_relay, self.relays[name], dependency.copier)
             variables |= dependency.variables_via(self.relays[name])
@@ -227,14 +233,14 @@ class DependencyRelays(contextlib.ExitStack[bool | None]):
         """Raises Unhealthy if a dependency does not work, although no trial has made it fail."""
         for name, relay in self.relays.items():
             if relay.lacks_descriptors:
-                what = f"the relay of {name} has reset a connection of the program"
+                what = f"the proxy of {name} has reset a connection of the program"
                 raise Unhealthy(what, open_files.describe_limit(), open_files.limit_hint())
             if relay.refusal:
-                what = f"the relay of {name} has refused a connection of the program"
+                what = f"the proxy of {name} has refused a connection of the program"
                 raise Unhealthy(what, relay.refusal, relay.refusal_hint)
             if relay.error:
                 hint = f"start the server, or correct the address in {name[1:]}"
-                raise Unhealthy(f"the relay cannot connect to {name}", relay.error, hint)
+                raise Unhealthy(f"the proxy cannot connect to {name}", relay.error, hint)
         for name, sink in self.sinks.items():
             sink.check_health(name)
 

@@ -149,7 +149,7 @@ def check_address(dependency: Dependency) -> None:
     try:
         address = dependency.read_address()
     except AddressError as error:
-        what = f"{dependency.name} cannot be given a relay"
+        what = f"{dependency.name} cannot be given a proxy"
         value = dependency.variables[dependency.variable]
         is_half = re.fullmatch(r"[\w.-]+|::1", value)
         pair = _pair_with(dependency.variable)
@@ -165,12 +165,12 @@ def check_address(dependency: Dependency) -> None:
         raise InvalidInput(what, str(error), error.hint) from None
     if other := _sharing_variable(dependency, address):
         raise InvalidInput(
-            f"{dependency.name} cannot be given a relay",
+            f"{dependency.name} cannot be given a proxy",
             f"{other} seems to share its host or its port, and would then lead to another server",
             f"both variables of {_pair_with(other)}, or unset {other}",
         )
     if address.port == dependency.port and address.host.lower() in LOCAL_HOSTS:
-        what = f"the relay of {dependency.name} cannot have the port of the real address"
+        what = f"the proxy of {dependency.name} cannot have the port of the real address"
         raise InvalidInput(what, "", "another port, also in the config file of the program")
 
 

@@ -110,7 +110,7 @@ def explain_failed_start(observed: Observations) -> Explanation:
     is_connected = bool(observed.apis - _HANDSHAKE_APIS)
     if observed.tls_dependencies:
         name = observed.tls_dependencies[0]
-        observation = f"it has asked {name} for TLS, which the relay of --postgres has to decline"
+        observation = f"it has asked {name} for TLS, which the proxy of --postgres has to decline"
         return Explanation(observation, "turn TLS off in the program, as sslmode=disable does")
     if observed.exit_code in EXIT_HINTS and not is_connected:
         return Explanation(NOT_CONNECTED, EXIT_HINTS[observed.exit_code])

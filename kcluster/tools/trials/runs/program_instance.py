@@ -7,6 +7,7 @@ the same files, and what the program creates is its own. A restart keeps the dir
 
 from __future__ import annotations
 
+import contextlib
 import io
 import os
 import re
@@ -16,6 +17,8 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import IO, Final
+
+import psutil
 
 from kcluster.errors import Unhealthy
 from kcluster.processes.user_programs import ProgramRunner, shell_exit_code
@@ -30,6 +33,8 @@ BEGINNING_BYTES: Final = 32_000
 """How much of the start of the output is searched for the name of a framework."""
 
 _COLOUR: Final = re.compile(r"\x1b\[[0-9;]*m")
+_list_sockets = getattr(psutil.Process, "net_connections", None) or psutil.Process.connections
+"""psutil 6 has renamed this method."""
 
 
 class ProgramInstance:
@@ -92,6 +97,22 @@ class ProgramInstance:
     def has_ended(self) -> bool:
         """Whether all processes of the program have exited. A script may exit before its child."""
         return self._process is None or not self._programs.is_running(self._process)
+
+    def client_ports(self, server_port: int) -> set[int]:
+        """Return the local ports of the connections that the program's processes have to a port."""
+        if self._process is None:
+            return set()
+        descendants = set()
+        with contextlib.suppress(psutil.Error):
+            descendants = {child.pid for child in psutil.Process(self._process.pid).children(True)}
+        sockets = []
+        for pid in psutil.pids():
+            with contextlib.suppress(psutil.Error, OSError):  # The process has exited.
+                if pid in descendants or os.getsid(pid) == self._process.pid:
+                    sockets += _list_sockets(psutil.Process(pid), "tcp")
+        return {
+            ends.laddr.port for ends in sockets if ends.raddr and ends.raddr.port == server_port
+        }
 
     def signal(self, number: int) -> None:
         if self._process is not None:

@@ -20,6 +20,7 @@ from kcluster.processes.user_programs import ProgramRunner
 from kcluster.supervisor_client.cluster_file import is_free_for_new_cluster
 from kcluster.supervisor_client.deletion import Caller, permit_deletion
 from kcluster.supervisor_client.directories import data_home
+from kcluster.tools.trials.checker.fault_points import TargetKind
 from kcluster.tools.trials.checker.history import (
     CommitExtent,
     Exited,
@@ -41,6 +42,7 @@ from kcluster.tools.trials.checker.results import STATE
 from kcluster.tools.trials.checker.waiting import Completeness, Pace, Progress, Status, assess
 from kcluster.tools.trials.plan import TrialPlan
 from kcluster.tools.trials.proxies.dependencies import DependencyRelays
+from kcluster.tools.trials.runs.bypass_watch import BypassWatch
 from kcluster.tools.trials.runs.failed_start import Observations, explain_failed_start
 from kcluster.tools.trials.runs.feeders import CommandFeeder, Feeder, Item, TopicFeeder
 from kcluster.tools.trials.runs.open_transactions import OpenTransactions
@@ -114,6 +116,7 @@ class ProgramRun:
         self._left_open: OpenTransactions | None = None
         self._state_digest: int | None = None
         self._state_read_s = 0.0
+        self._bypass_watch = BypassWatch(setup.dependencies)
         self.schemas = SchemaCodec(cluster)
         for file in setup.lookups:
             TopicFeeder(cluster, [file], setup.begun_ms).send(self.schemas.encode_file(file))
@@ -195,6 +198,7 @@ class ProgramRun:
         self, lines: Sequence[Line], *, malformed: Item | None = None, is_noted: bool = True
     ) -> None:
         """Give the program these input records, with the malformed one in their middle."""
+        self.check_bypass()
         items = self.encoded_records(lines)
         if malformed:
             items.insert(len(items) // 2, malformed)
@@ -422,6 +426,19 @@ class ProgramRun:
             text = f"the program exits with code {exit_code}"
             self.record(Exited, text, code=exit_code, printed=self.instance.output_tail())
 
+    def check_bypass(self, pause_s: float = 0) -> None:
+        """End all runs with RunsCancelled if the program has a session on a real database."""
+        trial = self.history.trial
+        if trial and trial.target.kind is TargetKind.COMMANDS and not self.progress.is_fault_over:
+            return  # `--break` may have paused the server, and this thread has to repair it.
+        if problem := self._bypass_watch.find(self.instances, pause_s):
+            self.setup.bypasses.append(problem)
+            self.setup.stops.set()
+        if self.setup.bypasses:
+            for instance in self.instances:
+                instance.kill()
+            raise RunsCancelled
+
     def _observe_state(self) -> None:
         """Record work if a database has changed, because a slow program may show nothing else."""
         progress = self.progress
@@ -495,6 +512,7 @@ class ProgramRun:
         Raises RunsCancelled.
         """
         while True:
+            self.check_bypass(SLOW_POLL_S)
             yield
             self.setup.progress.say_waiting(f"{run_title(self.history)}: waiting for {what}")
             is_slow = self.progress.quiet_s(self.recorder.now_s) >= SLOW_AFTER_S
@@ -531,7 +549,7 @@ def open_run(setup: SharedSetup, history: History, pace: Pace) -> Iterator[Progr
     with contextlib.ExitStack() as stack:
         setup.starts.acquire()
         try:
-            if setup.stops.is_set():
+            if setup.stops.is_set() or setup.bypasses:
                 raise RunsCancelled
             if is_kept:
                 permit = permit_deletion(data_home() / name, "purge", Caller.UNASKED)
@@ -562,3 +580,4 @@ def open_run(setup: SharedSetup, history: History, pace: Pace) -> Iterator[Progr
         if plan.reset:
             run.instance.run_shell_command("--reset", run.plan.reset, plan.timeout)
         yield run
+        run.check_bypass()

@@ -11,7 +11,7 @@ import msgspec
 
 from kcluster.cluster.spec import ClusterSpec
 from kcluster.supervisor_client.deletion import DeletionPermit
-from kcluster.tools.trials.checker.history import Histories
+from kcluster.tools.trials.checker.history import Histories, Problem
 from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.plan import InputFile, TrialPlan
 from kcluster.tools.trials.printing.progress_log import ProgressLog
@@ -38,6 +38,9 @@ class SharedSetup(msgspec.Struct, frozen=True, kw_only=True):
     starts: threading.Semaphore
     """Limits how many programs start at once, because a start needs the most processor time."""
     stops: threading.Event = msgspec.field(default_factory=threading.Event)
+    bypasses: list[Problem] = []
+    """Each run that has found its program on a real database adds that here. No run starts after
+    that, and the test has no verdict, whichever exceptions the runs end with."""
     result_pool: ResultPool = msgspec.field(default_factory=ResultPool)
     kept_clusters: dict[str, DeletionPermit] = {}
     """The clusters whose data stays after their run, for `--keep`. Each name has the permit to
