@@ -66,7 +66,10 @@ CATALOGUE = [
     Entry("fed-after ignore records plain-text", BROKEN, "refuse", "lost", SOON),
     Entry("fed-after skip outbox equal-values", BROKEN, "refuse", "lost", f"{FIVE} {SOON}"),
     # After a kill, a batch has repeated records and new ones.
-    Entry("after exit unique-rows drops-known-batch", BROKEN, "no-commit", "lost", **QUICK),
+    Entry(
+        "after exit unique-rows drops-known-batch", BROKEN, "no-commit", "lost",
+        says="one duplicate key", **QUICK,
+    ),
     Entry("after exit unique-rows drops-known-batch job", BROKEN, "no-commit", "lost"),
     Entry("after exit inbox-balances drops-known-batch", BROKEN, "no-commit", "lost"),
     Entry("after exit unique-rows drops-known-batch one-by-one", HELD, "no-commit", "", ONCE),

@@ -268,6 +268,16 @@ TOMBSTONE: Final = FindingCause(
 TAKES_OTHERS: Final = FindingCause(
     "the program drops other records together with one that it cannot read", MALFORMED.fix
 )
+SKIPS_WITH_REPEATED: Final = FindingCause(
+    "when records come again, the program also skips some whose results are not stored, as when it"
+    " drops a whole batch for one duplicate key",
+    "skip only the records whose results are stored, as with INSERT ... ON CONFLICT DO NOTHING,"
+    " and process the rest of their batch",
+)
+SKIPS_OR_FORGETS: Final = FindingCause(
+    f"{SKIPS_WITH_REPEATED.text}, or it keeps totals only in memory",
+    f"{SKIPS_WITH_REPEATED.fix}; continue each total from its stored value",
+)
 HANGS: Final = FindingCause(
     "the program keeps running, but commits nothing more",
     "exit after an error from which the client does not recover, so that the program is restarted",

@@ -12,13 +12,14 @@ from kcluster.tools.trials.checker.history import (
     CommitExtent,
     Committed,
     FaultBegan,
+    FaultEnded,
     Histories,
     History,
     Killed,
     Started,
 )
 from kcluster.tools.trials.checker.libraries import AIOKAFKA, FRANZ_GO, LIBRDKAFKA, ClientProfile
-from kcluster.tools.trials.checker.profile import Profile
+from kcluster.tools.trials.checker.profile import Profile, early_results
 from kcluster.tools.trials.checker.results import FindingKind
 from kcluster.tools.trials.checker.waiting import Progress
 
@@ -91,7 +92,7 @@ def diagnose(
             is_written_once = difference.output not in profile.database_outputs | profile.covering
             if difference.has_new_values and is_written_once and trial.fault_target.is_dependency:
                 return causes.FALLBACK
-            return _cause_of_loss(history, profile, writers)
+            return _cause_of_loss(difference.output, history, profile, writers)
         case _ if difference.has_new_values:
             return causes.UNEXPLAINED
         case FindingKind.WRONG_TOTALS if difference.fields:
@@ -101,7 +102,7 @@ def diagnose(
 
 
 def _cause_of_loss(
-    history: History, profile: Profile, writers: list[ClientProfile]
+    output: str, history: History, profile: Profile, writers: list[ClientProfile]
 ) -> causes.FindingCause:
     trial = history.trial
     assert trial is not None
@@ -128,7 +129,31 @@ def _cause_of_loss(
         and all(writer.is_transactional for writer in writers)
     ):
         return causes.COMMIT_WITHOUT_TRANSACTION
+    if _has_lost_after_repetition(history, profile):
+        return causes.SKIPS_OR_FORGETS if output in profile.covering else causes.SKIPS_WITH_REPEATED
     return cause
+
+
+def _has_lost_after_repetition(history: History, profile: Profile) -> bool:
+    """Whether the fault has only made input come again, and no commit was too early: none came
+    during the fault, and the input before it has its results."""
+    trial = history.trial
+    assert trial is not None
+    if trial.scenario_id not in ("no-commit", "evict") or trial.point_fault:
+        return False
+    steps = [
+        type(event)
+        for event in history.events
+        if isinstance(event, Committed | FaultBegan | FaultEnded)
+    ]
+    early = early_results(profile.first)
+    lacks_early_results = any(
+        output.count_run_by_fields(early) - output.count_run_by_fields(history.results)
+        for output in profile.outputs
+        if output.name not in profile.covering
+    )
+    has_held_commits = Committed in steps and (FaultBegan, FaultEnded) in itertools.pairwise(steps)
+    return has_held_commits and not lacks_early_results
 
 
 def _cause_of_surplus(

@@ -160,7 +160,7 @@ def describe_coverage(report: Report) -> Iterator[str]:
 
 def describe_source_changes(report: Report, prefix: str = "warning, NOT covered: ") -> list[str]:
     """Return the line with which each form of the report ends if the real database has changed."""
-    text = "somebody, perhaps the program, has written to your real database during the test"
+    text = "the program or somebody else may have changed your real database during the test"
     names = ", ".join(report.changed_source_tables)
     return [f"{prefix}{text} ({names})"] if names else []
 

@@ -17,6 +17,7 @@ from kcluster.tools.trials.dependency_addresses import (
     parse_address,
     parse_host_and_port,
 )
+from kcluster.tools.trials.dependency_addresses.settings import HOST_WORDS
 from kcluster.tools.trials.plan import RUN_NUMBER
 from kcluster.tools.trials.proxies.relay import TcpRelay
 
@@ -27,8 +28,6 @@ _OPTION_VALUE: Final = re.compile(
     r"\$?(?P<variable>[A-Za-z_]\w*)(?::(?P<port>[0-9]{1,5})|:\$?(?P<port_variable>[A-Za-z_]\w*))?"
     r"(?:@(?P<host>[\w.:\[\]-]+))?"
 )
-_HOST_WORDS: Final = ("HOSTNAME", "HOST", "SERVER", "ADDRESS", "ADDR")
-"""The words that mark the variable of a host, where the variable of its port has PORT."""
 
 
 class Dependency(msgspec.Struct, frozen=True, kw_only=True):
@@ -198,7 +197,7 @@ def _sharing_variable(dependency: Dependency, address: DependencyAddress) -> str
 
 def _pair_with(variable: str) -> str:
     """Return a pair such as DB_HOST:DB_PORT for one of its halves; empty for another name."""
-    match = re.fullmatch(rf"(\w*?)({'|'.join(_HOST_WORDS)}|PORT)", variable, re.IGNORECASE)
+    match = re.fullmatch(rf"(\w*?)({'|'.join(HOST_WORDS)}|PORT)", variable, re.IGNORECASE)
     if not match:
         return ""
     prefix, word = match.groups()
@@ -210,6 +209,6 @@ def _pair_with(variable: str) -> str:
         in_case = str.lower
     if word.upper() != "PORT":
         return f"{variable}:{prefix}{in_case('PORT')}"
-    hosts = [prefix + in_case(host) for host in _HOST_WORDS]
+    hosts = [prefix + in_case(host) for host in HOST_WORDS]
     host = next((name for name in hosts if name in os.environ), prefix + in_case("HOST"))
     return f"{host}:{variable}"

@@ -7,6 +7,7 @@ finishing          lets the program finish after a fault, as the rule for waitin
 run_results        reads the results of a run from all its outputs
 failed_start       explains why a program does not work without a fault
 open_transactions  watches or aborts the transactions that the program has left open
+bypass_watch       finds a session of the program on a real database
 recorder           writes the history of a run
 topic_results      reads the results in topics
 result_pool        keeps equal results of all runs in memory only once

@@ -10,6 +10,7 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import pluralize
 from kcluster.client_core.partitioner import partition_of_key
 from kcluster.observe.files.jsonl import InputRecord
+from kcluster.tools.trials.checker.fault_points import Failure
 from kcluster.tools.trials.checker.history import CommitExtent, FaultBegan, InputAborted
 from kcluster.tools.trials.runs.feeders import Item, TopicFeeder
 from kcluster.tools.trials.runs.run import QUIET_S, never
@@ -21,7 +22,7 @@ from kcluster.tools.trials.scenario_steps.context import (
     count_hits,
     inject_faults,
 )
-from kcluster.tools.trials.scenario_steps.targets import Failure, RelayTarget
+from kcluster.tools.trials.scenario_steps.targets import RelayTarget
 from kcluster.tools.trials.scheduling.trial_planning import TrialNotApplicable
 
 OVERTAKE_S: Final = 2

@@ -138,4 +138,5 @@ def evict_from_group(context: TrialContext) -> None:
             raise FaultNotTriggered(f"its member could not be removed: {error}") from None
         if not any(removed):
             raise FaultNotTriggered("the program has left its group")
+        run.observe()  # A commit that was stored before the removal belongs to the fault.
         run.note("the program is removed from its group")

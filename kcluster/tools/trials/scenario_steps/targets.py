@@ -20,8 +20,6 @@ from kcluster.tools.trials.scenario_steps.context import (
     count_hits,
 )
 
-__all__ = ["Failure", "FaultTarget", "RelayTarget", "broker_fault_options", "open_target"]
-
 LOCKED_MIN_S: Final = 2
 LOCKED_FACTOR: Final = 5
 """A read of a database that takes this many times as long as before, and at least LOCKED_MIN_S,

@@ -49,6 +49,22 @@ def has_cause(finding, cause):
 
 
 @pytest.mark.parametrize(
+    ("scenario", "results", "has_committed", "cause"),
+    [
+        ("no-commit", copies(ORDERS[:-2]), False, causes.SKIPS_WITH_REPEATED),
+        ("evict", copies(ORDERS[:-2]), False, causes.SKIPS_WITH_REPEATED),
+        ("no-commit", copies(ORDERS[:-2]), True, causes.EARLY_COMMIT),
+        ("no-commit", LACKING, False, causes.EARLY_COMMIT),
+    ],
+)
+def test_a_commit_is_blamed_only_if_one_can_have_been_too_early(
+    scenario, results, has_committed, cause
+):
+    arguments = {"scenario": scenario, "is_killed_after_commit": has_committed}
+    assert has_cause(finding_of(Program(), results, **arguments), cause)
+
+
+@pytest.mark.parametrize(
     ("scenario", "is_idempotent", "cause"),
     [
         ("overtake", False, causes.NO_IDEMPOTENCE),
