@@ -71,7 +71,7 @@ CATALOGUE = [
         says="one duplicate key", **QUICK,
     ),
     Entry("after exit unique-rows drops-known-batch job", BROKEN, "no-commit", "lost"),
-    Entry("after exit inbox-balances drops-known-batch", BROKEN, "no-commit", "lost"),
+    Entry("after exit inbox-balances drops-known-batch equal-values", BROKEN, "no-commit", "lost"),
     Entry("after exit unique-rows drops-known-batch one-by-one", HELD, "no-commit", "", ONCE),
     Entry("after exit inbox-balances job", HELD, "no-commit", "", ONCE),
     # A service that commits after its results are stored loses none.
