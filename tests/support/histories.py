@@ -235,8 +235,8 @@ class SimulatedRun:
         return self
 
     @property
-    def tables(self) -> SimpleNamespace:
-        return SimpleNamespace(tables=set(filter(is_table, self._outputs)))
+    def tables(self) -> set[str]:
+        return set(filter(is_table, self._outputs))
 
     def read(self, outputs: Iterable[str]) -> Results:
         tables = filter(is_table, self._outputs)

@@ -8,14 +8,13 @@ initial    a copy that stays unchanged, and shows what each run has begun with
 creator    one command, as the server knows it: a number in the names of its copies, and a lock
 leftover   a copy whose creator has been killed
 
-Its files are below. Only the first six can be imported without psycopg.
+Its files are below. Only the first five can be imported without psycopg.
 
 option            turns the variables of the option into one dependency for each database
 source            finds the database that a variable names, and the credentials for it
 other_addresses   finds the other ways on which a program could reach the source
 redirect          leads a relayed connection to the copy, and refuses all others
 sql_errors        gives a statement an error on a healthy connection, also for --dependency
-table_results     gives a run the results in its tables
 copies            makes the copies of one source, and drops them: begin here
 connections       connects to the server, and explains why that fails
 source_checks     refuses a source that cannot be copied, or whose copy would not be isolated

@@ -9,7 +9,6 @@ failed_start       explains why a program does not work without a fault
 open_transactions  watches or aborts the transactions that the program has left open
 bypass_watch       finds a session of the program on a real database
 recorder           writes the history of a run
-topic_results      reads the results in topics
 result_pool        keeps equal results of all runs in memory only once
 program_instance   one instance of the program, with its directory and its output
 feeders            give the program its input, and see what it has committed

@@ -117,7 +117,7 @@ def read_dead_letters(run: ProgramRun, profile: Profile) -> Results:
     letters = {
         output: [row for row in rows if not row.is_removed]
         for output, rows in run.history.results.items()
-        if output in run.results.tables.tables and output not in used
+        if output in run.results.tables and output not in used
     }
     return letters | {
         topic: run.results.read_unconsumed(topic) for topic in dead_letter_topics(run, profile)

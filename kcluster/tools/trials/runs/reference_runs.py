@@ -141,14 +141,14 @@ def _send_in_two_portions(run: ProgramRun, border: float, *, skipped_id_count: i
 
     Ids are skipped before each portion, because the program may create a table with its first row.
     """
-    run.results.tables.skip_ids(skipped_id_count)
+    run.results.skip_ids(skipped_id_count)
     run.send_input(run.setup.input_slice(0, border))
     if run.pace.commits is CommitExtent.NONE:
         run.await_processed(QUIET_S)
     else:
         _await_first_commit(run)
     run.record(ResultsRead, results=run.results.read_so_far(_outputs(run)))
-    run.results.tables.skip_ids(skipped_id_count)
+    run.results.skip_ids(skipped_id_count)
     position = run.feeder.position
     run.send_input(run.setup.input_slice(border, 1))
     if run.progress.has_committed and not run.wait(lambda: run.feeder.position != position):
@@ -206,7 +206,7 @@ def finish_reference(run: ProgramRun) -> None:
         raise Unhealthy(what, run.feeder.refusal)
     run.recorder.observe_clients()
     history.results = run.results.read(_outputs(run))
-    history.tables = run.results.tables.tables
+    history.tables = run.results.tables
     history.dead_letters = {
         topic: run.results.read_unconsumed(topic)
         for topic in _written_topics(run)

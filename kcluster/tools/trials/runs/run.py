@@ -51,7 +51,6 @@ from kcluster.tools.trials.runs.recorder import Recorder
 from kcluster.tools.trials.runs.run_results import RunResults
 from kcluster.tools.trials.runs.schemas import SchemaCodec
 from kcluster.tools.trials.runs.shared_setup import SharedSetup
-from kcluster.tools.trials.runs.topic_results import TopicResults
 
 POLL_S: Final = 0.15
 SLOW_POLL_S: Final = 0.8
@@ -131,12 +130,6 @@ class ProgramRun:
             if plan.feed
             else TopicFeeder(cluster, setup.inputs, setup.begun_ms)
         )
-        topics = TopicResults(
-            cluster_name=cluster.name,
-            feeder=self.feeder,
-            schemas=self.schemas,
-            pool=setup.result_pool,
-        )
         self.recorder = Recorder(
             history,
             setup=setup,
@@ -148,7 +141,8 @@ class ProgramRun:
         self.results = RunResults(
             plan=plan,
             cluster=cluster,
-            topics=topics,
+            feeder=self.feeder,
+            schemas=self.schemas,
             dependencies=dependencies,
             first_instance=self.instance,
             recorder=self.recorder,
@@ -292,7 +286,7 @@ class ProgramRun:
         if why_not:
             raise self.failure_error(why_not)
         results = self.results.read_so_far(self.results.state_outputs)
-        self.history.tables_at_start = self.results.tables.tables
+        self.history.tables_at_start = self.results.tables
         if self.plan.state:
             self.history.initial_state = results[STATE]
             for first in self.setup.histories.references[:1]:
@@ -576,7 +570,7 @@ def open_run(setup: SharedSetup, history: History, pace: Pace) -> Iterator[Progr
         stack.callback(run.release_start_slot)
         stack.callback(run.schemas.close)
         stack.callback(run.feeder.close)
-        stack.callback(run.results.tables.close)
+        stack.callback(run.results.close)
         if plan.reset:
             run.instance.run_shell_command("--reset", run.plan.reset, plan.timeout)
         yield run
