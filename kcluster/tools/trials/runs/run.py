@@ -98,8 +98,10 @@ class ProgramRun:
         cluster: Cluster,
         programs: ProgramRunner,
         dependencies: DependencyRelays,
+        release_start_slot: Callable[[], None],
     ) -> None:
-        """`plan` has the commands of this run."""
+        """`plan` has the commands of this run. The first call of `release_start_slot` releases the
+        run's slot of the semaphore `SharedSetup.starts`."""
         self.setup = setup
         self.plan = plan
         self.pace = pace
@@ -108,8 +110,7 @@ class ProgramRun:
         self.dependencies = dependencies
         self.instances: list[ProgramInstance] = []
         """The instances of the program. The last one is restarted when it exits."""
-        self.is_starting = False
-        """Whether this run holds a slot of the semaphore `SharedSetup.starts`."""
+        self._release_start_slot = release_start_slot
         self._started_at: object = None
         """The position at which the program was last started."""
         self._left_open: OpenTransactions | None = None
@@ -282,7 +283,7 @@ class ProgramRun:
         """Let other runs start their programs, and read the state before any input. Raises
         Unhealthy if `why_not`, the result of `await_reading`, is not empty, or if the state has
         other rows than in the first run."""
-        self.release_start_slot()
+        self._release_start_slot()
         if why_not:
             raise self.failure_error(why_not)
         results = self.results.read_so_far(self.results.state_outputs)
@@ -292,11 +293,6 @@ class ProgramRun:
             for first in self.setup.histories.references[:1]:
                 if len(self.history.initial_state) != len(first.initial_state):
                     raise dirty_database_error()
-
-    def release_start_slot(self) -> None:
-        if self.is_starting:
-            self.is_starting = False
-            self.setup.starts.release()
 
     def failure_error(self, what: str) -> Unhealthy:
         """Return the error for a program that does not do its work without a fault."""
@@ -540,34 +536,29 @@ def open_run(setup: SharedSetup, history: History, pace: Pace) -> Iterator[Progr
     spec.directory = data_home() / name if is_kept else None
     history.is_job = pace.is_job
     history.kept_cluster = name if is_kept else ""
-    with contextlib.ExitStack() as stack:
-        setup.starts.acquire()
-        try:
-            if setup.stops.is_set() or setup.bypasses:
-                raise RunsCancelled
-            if is_kept:
-                permit = permit_deletion(data_home() / name, "purge", Caller.UNASKED)
-                setup.kept_clusters[name] = permit
-            # The program ends first. Otherwise it could join the next cluster on the same ports.
-            cluster = stack.enter_context(Cluster._from_spec(spec))
-            number = stack.enter_context(setup.reserve_run_number())
-            registry_url = cluster.client_settings().registry_url
-            dependencies = DependencyRelays(setup.dependencies, number, registry_url)
-            stack.enter_context(dependencies)
-            run = ProgramRun(
-                setup=setup,
-                plan=plan.for_run(number) if setup.has_database_per_run else plan,
-                history=history,
-                pace=pace,
-                cluster=cluster,
-                programs=stack.enter_context(contextlib.closing(ProgramRunner())),
-                dependencies=dependencies,
-            )
-        except BaseException:
-            setup.starts.release()
-            raise
-        run.is_starting = True
-        stack.callback(run.release_start_slot)
+    with contextlib.ExitStack() as stack, contextlib.ExitStack() as start_slot:
+        start_slot.enter_context(setup.starts)
+        if setup.stops.is_set() or setup.bypasses:
+            raise RunsCancelled
+        if is_kept:
+            permit = permit_deletion(data_home() / name, "purge", Caller.UNASKED)
+            setup.kept_clusters[name] = permit
+        # The program ends first. Otherwise it could join the next cluster on the same ports.
+        cluster = stack.enter_context(Cluster._from_spec(spec))
+        number = stack.enter_context(setup.reserve_run_number())
+        registry_url = cluster.client_settings().registry_url
+        dependencies = DependencyRelays(setup.dependencies, number, registry_url)
+        stack.enter_context(dependencies)
+        run = ProgramRun(
+            setup=setup,
+            plan=plan.for_run(number) if setup.has_database_per_run else plan,
+            history=history,
+            pace=pace,
+            cluster=cluster,
+            programs=stack.enter_context(contextlib.closing(ProgramRunner())),
+            dependencies=dependencies,
+            release_start_slot=start_slot.close,
+        )
         stack.callback(run.schemas.close)
         stack.callback(run.feeder.close)
         stack.callback(run.results.close)
