@@ -17,6 +17,7 @@ import msgspec
 from kcluster.basics.partitions import TopicPartition
 from kcluster.cluster.faults import InjectedFault
 from kcluster.errors import KclusterError
+from kcluster.tools.trials.checker.fault_points import Target, TargetKind
 from kcluster.tools.trials.checker.history import (
     CommitExtent,
     FaultBegan,
@@ -165,14 +166,14 @@ class TrialContext(msgspec.Struct, kw_only=True):
         """Return a context manager that injects a fault into the Produce requests for the target's
         busiest partition."""
         partition = None if self.fails_all_partitions else self.busiest_output_partition.partition
-        return self._fail_writes([self.trial.target.name], partition=partition, **effect)
+        return self.fail_writes([self.trial.target.name], partition=partition, **effect)
 
     def fail_all_writes(self, **effect: Any) -> Faults:
-        return self._fail_writes(self.profile.target_topics, **effect)
+        return self.fail_writes(self.profile.target_topics, **effect)
 
-    def _fail_writes(self, topics: Iterable[str], **effect: Any) -> Faults:
+    def fail_writes(self, topics: Iterable[str], api: str = "Produce", **effect: Any) -> Faults:
         fault_options = (
-            {"api": "Produce", "topic": topic, "client_id": client_id, **effect}
+            {"api": api, "topic": topic, "client_id": client_id, **effect}
             for topic in topics
             for client_id in writers_of(self.run, topic)
         )
@@ -206,11 +207,14 @@ class TrialContext(msgspec.Struct, kw_only=True):
         run.wait(lambda: run.is_all_committed, limit_s, "a commit that is too early")
         run.note(f"{run.commit_verb} meanwhile: {run.feeder.progress_text}")
 
-    def read_results_under_fault(self, state_timeout_s: float = 0) -> None:
+    def read_results_under_fault(self, target: Target) -> None:
         """Record the results if the program has committed its input although a dependency fails.
 
         The checker then sees whether the results depend on that dependency.
         """
+        if not target.is_dependency:  # A topic is compared itself.
+            return
+        state_timeout_s = BLOCKED_STATE_S if target.kind is TargetKind.COMMANDS else 0
         run = self.run
         if run.pace.commits is CommitExtent.NONE or run.progress.extent is not CommitExtent.NONE:
             names = [output.name for output in self.profile.outputs]

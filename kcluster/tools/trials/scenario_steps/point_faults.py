@@ -12,11 +12,11 @@ from kcluster.tools.trials.checker.run_comparison import RunComparison
 from kcluster.tools.trials.proxies.request_selector import RequestSelector
 from kcluster.tools.trials.runs.finishing import read_dead_letters
 from kcluster.tools.trials.scenario_steps.context import (
+    Faults,
     Patience,
     TrialContext,
     count_hits,
     inject_faults,
-    writers_of,
 )
 from kcluster.tools.trials.scenario_steps.targets import broker_fault_options
 
@@ -48,8 +48,7 @@ def fail_point(context: TrialContext, patience: Patience) -> None:
         run.note(f"the fault hits {fault.point.description.removesuffix(',')}")
         if fault.failure.is_lasting:
             context.await_giving_up(count_attempts, patience)
-            if fault.point.target.is_dependency:
-                context.read_results_under_fault()
+            context.read_results_under_fault(fault.point.target)
         elif fault.failure.kills:
             context.await_early_commit()
             run.kill()
@@ -90,12 +89,9 @@ def _fail_in_brokers(context: TrialContext, fault: PointFault) -> Iterator[HitCo
     options |= {"api": point.name, "first": point.occurrence}
     if fault.failure is PointFailure.ONCE:
         options["times"] = 1
-    fault_options = [options]
-    if point.target != COORDINATORS:
-        topic = point.target.name
-        client_ids = writers_of(context.run, topic)
-        fault_options = [
-            {**options, "topic": topic, "client_id": client_id} for client_id in client_ids
-        ]
-    with inject_faults(context.run, fault_options) as faults:
+    if point.target == COORDINATORS:
+        injection: Faults = inject_faults(context.run, [options])
+    else:
+        injection = context.fail_writes([point.target.name], **options)
+    with injection as faults:
         yield lambda: count_hits(faults)

@@ -38,7 +38,7 @@ def refuse_writes(context: TrialContext, failure: Failure) -> None:
     target = open_target(context)
     with target.fail(failure):
         context.await_giving_up(target.count_attempts, Patience.fixed(context.run.plan.refuse_for))
-        target.read_results_under_fault()
+        context.read_results_under_fault(context.trial.target)
     if failure is Failure.DROP:
         context.refusal = None  # Many programs have no timeout.
     context.run.note(context.run.with_offsets("the refusal ends"))

@@ -12,7 +12,6 @@ from kcluster.cluster.faults import InjectedFault
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.checker.fault_points import REGISTRY, Failure, TargetKind
 from kcluster.tools.trials.checker.results import Results
-from kcluster.tools.trials.runs.run import BLOCKED_STATE_S
 from kcluster.tools.trials.scenario_steps.break_and_repair import break_then_repair
 from kcluster.tools.trials.scenario_steps.context import (
     UNTIL_HEALED_S,
@@ -60,10 +59,7 @@ class FaultTarget(abc.ABC):
     def await_early_commit(self) -> None:
         """Give a program that does not wait for its writes the time to commit its input."""
         self._context.await_early_commit()
-        self.read_results_under_fault()
-
-    def read_results_under_fault(self) -> None:  # noqa: B027 - A topic is compared itself.
-        """Record the results, so that the checker sees whether they depend on the target."""
+        self._context.read_results_under_fault(self._context.trial.target)
 
     def let_new_instance_pass(self) -> None:  # noqa: B027 - Most targets need no step.
         """Let the requests of a second instance pass, if the target can tell them apart."""
@@ -188,9 +184,6 @@ class RelayTarget(FaultTarget):
         """Nobody sees the tries at a port that refuses them."""
         return None if self._failure is Failure.REFUSE else self._relay.hit_count
 
-    def read_results_under_fault(self) -> None:
-        self._context.read_results_under_fault()
-
     def await_early_commit(self) -> None:
         super().await_early_commit()
         # Workers may commit their own records, and with them an earlier one that is not stored.
@@ -222,9 +215,6 @@ class _Commands(FaultTarget):
             if failure is Failure.HOLD:
                 self.await_early_commit()  # By then, a write has met the break.
             yield
-
-    def read_results_under_fault(self) -> None:
-        self._context.read_results_under_fault(BLOCKED_STATE_S)
 
     def release(self, *, drops_requests: bool) -> None:
         self._breakage.close()
