@@ -12,7 +12,6 @@ from typing import Any, Final, NamedTuple
 from kcluster.tools.trials.checker.results import ResultRecord
 from kcluster.tools.trials.postgres.catalog import (
     VERSION_HASH,
-    Column,
     Heap,
     Relation,
     Transaction,
@@ -88,7 +87,8 @@ class TableDifference:
         self._balance: dict[bytes, int] = {}
         """The run's copy has this many more rows with each digest. No count is 0."""
         self._parsed: dict[bytes, tuple[ResultRecord, dict[str, object]]] = {}
-        self._numbers: dict[str, list[object]] = {}
+        self.new_numbers: dict[str, list[object]] = {}
+        """The values of each column with a sequence, except those of updated initial rows."""
 
     @property
     def digest_bytes(self) -> int:
@@ -168,18 +168,16 @@ class TableDifference:
             for value, count in sorted(counts.items())
             for _ in range(abs(count))
         ]
-        self._numbers = {}
+        self.new_numbers = {}
         for column in relation.columns:
             if column.sequence_oid:
                 old = {repr(row[column.name]) for record, row in rows if record.is_removed}
                 values = (row[column.name] for _, row in rows)
-                self._numbers[column.name] = [value for value in values if repr(value) not in old]
+                self.new_numbers[column.name] = [
+                    value for value in values if repr(value) not in old
+                ]
         self.records = [record for record, _ in rows]
         return self.records
-
-    def new_numbers(self, column: Column) -> list[object]:
-        """Return the values of a column with a sequence, except those of updated initial rows."""
-        return self._numbers.get(column.name, [])
 
     def _count(self, entries: bytes, sign: int) -> None:
         for start in range(0, len(entries), _ENTRY_BYTES):

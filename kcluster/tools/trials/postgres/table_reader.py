@@ -272,7 +272,7 @@ class TableReader:
                 and self._has_given(
                     catalog.sequences[column.sequence_oid],
                     next_value=next_values[column.sequence_oid],
-                    values=difference.new_numbers(column),
+                    values=difference.new_numbers.get(column.name, []),
                 )
             ]
             table = Table(

@@ -155,8 +155,9 @@ class DependencyRelays(contextlib.ExitStack[bool | None]):
         self.copies: list[DatabaseCopy] = []
         """The run's copy of each database of `--postgres`."""
         self._redirects: dict[str, DatabaseRedirect] = {}
-        self._copy_variables: dict[str, str] = {}
-        """The variables that lead the user's commands to the copies."""
+        self.real_address_variables: dict[str, str] = {}
+        """The variables for the user's commands, whose addresses no trial makes fail. For a
+        database of `--postgres`, they lead to the run's copy."""
         try:
             for name, dependency in self._named.items():
                 variables = dependency.variables
@@ -164,6 +165,9 @@ class DependencyRelays(contextlib.ExitStack[bool | None]):
                     self.sinks[name] = self.enter_context(contextlib.closing(HttpSink()))
                     variables = {dependency.variable: self.sinks[name].url}
                 self._relayed[name] = msgspec.structs.replace(dependency, variables=variables)
+            for dependency in self._relayed.values():
+                self.real_address_variables |= dependency.variables
+            for dependency in self._named.values():  # The copies override the real addresses.
                 if dependency.copier:
                     self._add_copy(dependency, dependency.copier)
         except BaseException:
@@ -177,18 +181,7 @@ class DependencyRelays(contextlib.ExitStack[bool | None]):
         self._redirects[dependency.name] = redirect
         command_relay = TcpRelay(dependency.read_address(), 0, redirect=redirect)
         self.callback(command_relay.close)
-        self._copy_variables |= dependency.variables_via(command_relay)
-
-    @property
-    def real_address_variables(self) -> dict[str, str]:
-        """The variables for the user's commands, whose addresses no trial makes fail. For a
-        database of `--postgres`, they lead to the run's copy."""
-        variables = {
-            name: value
-            for dependency in self._relayed.values()
-            for name, value in dependency.variables.items()
-        }
-        return variables | self._copy_variables
+        self.real_address_variables |= dependency.variables_via(command_relay)
 
     @property
     def quiet_s(self) -> float:

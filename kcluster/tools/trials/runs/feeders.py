@@ -251,7 +251,7 @@ class CommandFeeder:
         self._is_closed = False
         self.is_starting = True
         """Whether the program has just been started."""
-        self._acknowledged_count = 0
+        self.acknowledged_count = 0
         self._rejected: collections.deque[Line] = collections.deque()
         self.refusal = ""
         """Why the last input that was not acknowledged has failed."""
@@ -288,7 +288,7 @@ class CommandFeeder:
                     continue
                 self._rejected.append((item[0], record.number))
             else:
-                self._acknowledged_count += 1
+                self.acknowledged_count += 1
             self.position += 1
             return
 
@@ -300,15 +300,11 @@ class CommandFeeder:
 
     @property
     def progress_text(self) -> str:
-        return f"{self._acknowledged_count} of {len(self._queued)} inputs"
+        return f"{self.acknowledged_count} of {len(self._queued)} inputs"
 
     @property
     def has_commits(self) -> bool:
         return self.position > 0
-
-    @property
-    def has_acknowledged(self) -> bool:
-        return self._acknowledged_count > 0
 
     def uncommitted_lines(self) -> list[Line]:
         """Return nothing, because `take_rejected` has the inputs that were not acknowledged."""

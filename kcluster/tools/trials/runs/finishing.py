@@ -41,8 +41,8 @@ def finish_run(run: ProgramRun, profile: Profile, references: list[History]) -> 
     try:
         _wait_for_end(run, reader)
     except RunsCancelled:
-        if reader.missing_count and reader.was_all_committed:
-            results = pluralize(reader.missing_count, "result")
+        if reader.shortfall.missing_count and reader.was_all_committed:
+            results = pluralize(reader.shortfall.missing_count, "result")
             text = f"the run was ended while it still lacked {results} of committed records"
             why = Abandoned(Obstacle.RESULTS_MISSING, text)
             run.setup.histories.cut_off.append(replace(run.history, abandoned=why))
@@ -74,7 +74,7 @@ def _wait_for_end(run: ProgramRun, reader: _ResultReader) -> None:
             run.watch_open_transactions()
         elif status in (Status.STALLED, Status.OVERDUE):
             if status is Status.OVERDUE:
-                results = pluralize(reader.missing_count, "result")
+                results = pluralize(reader.shortfall.missing_count, "result")
                 text = f"kcluster has waited in vain for {results}, and restarts the program"
                 run.setup.progress.say(f"{run_title(run.history)}: {text}")
             _stop_program(run, reader, is_stalled=status is Status.STALLED)
@@ -137,7 +137,7 @@ class _ResultReader:
         self._run = run
         self._profile = profile
         self._references = references
-        self._shortfall = Shortfall(0, Completeness.COMPLETE)
+        self.shortfall = Shortfall(0, Completeness.COMPLETE)
         self._fewest_missing = math.inf
         self._due_s = 0.0
         self.was_all_committed = False
@@ -147,13 +147,9 @@ class _ResultReader:
     def is_due(self) -> bool:
         return self._run.recorder.now_s >= self._due_s
 
-    @property
-    def missing_count(self) -> int:
-        return self._shortfall.missing_count
-
     def assess(self) -> Status:
         run = self._run
-        return assess(run.progress, run.pace, self._shortfall.completeness, run.recorder.now_s)
+        return assess(run.progress, run.pace, self.shortfall.completeness, run.recorder.now_s)
 
     def _state_in(self, results: Results) -> object:
         names = self._profile.database_outputs
@@ -169,11 +165,11 @@ class _ResultReader:
         history.dead_letters = read_dead_letters(run, self._profile)
         if earlier and self._state_in(earlier) != self._state_in(history.results):
             run.record(Written)  # The brokers do not see the writes to a database.
-        self._shortfall = RunComparison(history, self._profile, self._references).shortfall()
+        self.shortfall = RunComparison(history, self._profile, self._references).shortfall()
         self.was_all_committed = run.is_all_committed
-        if self._shortfall.missing_count < self._fewest_missing < math.inf:
+        if self.shortfall.missing_count < self._fewest_missing < math.inf:
             run.record(NewResults)
-        self._fewest_missing = min(self._fewest_missing, self._shortfall.missing_count)
+        self._fewest_missing = min(self._fewest_missing, self.shortfall.missing_count)
         now_s = run.recorder.now_s
         backoff_s = max(READ_S, run.progress.quiet_s(now_s) / 2)
         pause_s = min(backoff_s, QUIET_READ_S)

@@ -326,7 +326,7 @@ class ProgramRun:
     def unfinished_input_error(self) -> Unhealthy:
         """Return the error for a program that has not processed its input without a fault."""
         feeder = self.feeder
-        if isinstance(feeder, CommandFeeder) and not feeder.has_acknowledged:
+        if isinstance(feeder, CommandFeeder) and not feeder.acknowledged_count:
             return self.failure_error(feeder.refusal)
         if self.progress.extent is CommitExtent.NONE and self.pace.commits is not CommitExtent.NONE:
             progress_text = f"only {feeder.progress_text}" if feeder.has_commits else "nothing"
