@@ -24,10 +24,7 @@ class OpenTransactions:
         self._admin = admin
         self._has_program_ended = has_program_ended
         self._deadline_s = time.monotonic() + timeout_s
-        self._before = {
-            transaction.transactional_id: transaction
-            for transaction in admin.describe_transactions()
-        }
+        self._before = _describe_by_id(admin)
         self._open = [
             transaction for transaction in self._before.values() if transaction.state == "Ongoing"
         ]
@@ -39,10 +36,7 @@ class OpenTransactions:
         """Abort the transactions that are still open if the program has begun a new one, or waits
         for the offsets in one of them (KIP-447), or if their time is up. `needs_offsets` says
         whether it has come to read its committed offsets. Return whether any was aborted."""
-        now = {
-            transaction.transactional_id: transaction
-            for transaction in self._admin.describe_transactions()
-        }
+        now = _describe_by_id(self._admin)
         self._open = [old for old in self._open if _is_same(now.get(old.transactional_id), old)]
         if not self._has_program_ended:
             return False
@@ -71,6 +65,10 @@ class OpenTransactions:
         return before is None or (
             not before.is_open and transaction.producer_epoch != before.producer_epoch
         )
+
+
+def _describe_by_id(admin: Admin) -> dict[str, Transaction]:
+    return {found.transactional_id: found for found in admin.describe_transactions()}
 
 
 def _is_same(transaction: Transaction | None, old: Transaction) -> bool:
