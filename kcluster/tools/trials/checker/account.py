@@ -17,7 +17,7 @@ from typing import NamedTuple
 import msgspec
 
 from kcluster.tools.trials.checker.evidence import Evidence
-from kcluster.tools.trials.checker.results import ResultRecord, change_direction
+from kcluster.tools.trials.checker.results import ResultRecord, change_direction, group_by
 
 
 class Reason(enum.Enum):
@@ -60,9 +60,7 @@ class Account(msgspec.Struct, frozen=True):
 def make_account(results: list[ResultRecord], evidence: Evidence) -> Account:
     """Return the account of the results that a run has in one output."""
     output = evidence.output
-    missing: dict[object, list[ResultRecord]] = {}
-    for expected in reversed(output.subtract(evidence.required, results)):
-        missing.setdefault(evidence.row_of(expected), []).append(expected)
+    missing = group_by(reversed(output.subtract(evidence.required, results)), evidence.row_of)
     reasons = _Reasons(evidence)
     has_one_version = output.has_rows or bool(output.key)
     entries = []

@@ -58,7 +58,7 @@ def has_other_batches(output: ExpectedOutput, results: list[ResultRecord]) -> bo
 
 
 def _choose_lists(
-    references: Runs, ignored: Set[str], input_count: int, is_chosen: Callable[[_Lists, int], bool]
+    references: Runs, ignored: Set[str], input_count: int, is_chosen: Callable[[_Lists], bool]
 ) -> Batching:
     paths: frozenset[str] = frozenset()
     for batching in possible_batchings(references[0]):
@@ -68,11 +68,11 @@ def _choose_lists(
         path = min(batching.lists - outer.lists, key=len)
         if _is_part_of_a_record(path, runs, set(map(outer.name_in_element, ignored)), input_count):
             continue
-        if is_chosen(_Lists(batching, runs, ignored), input_count):
+        if is_chosen(_Lists(batching, runs, ignored, input_count)):
             paths |= batching.lists
     if not paths:
         return Batching()
-    lists = _Lists(Batching(paths), references, ignored)
+    lists = _Lists(Batching(paths), references, ignored, input_count)
     return Batching(paths, frozenset(filter(lists.describes_batch, lists.envelope_fields)))
 
 
@@ -98,14 +98,16 @@ def _is_part_of_a_record(path: str, runs: Runs, ignored: Set[str], input_count: 
 class _Lists:
     """The lists that the references have at the paths of a batching."""
 
-    def __init__(self, batching: Batching, references: Runs, ignored: Set[str]) -> None:
+    def __init__(
+        self, batching: Batching, references: Runs, ignored: Set[str], input_count: int
+    ) -> None:
         self._groups = [
             [group for result in run if not _is_only(result, group := batching.elements_of(result))]
             for run in references
         ]
         """For each reference, the elements of each result that has such a list."""
         self._elements = [[result for group in run for result in group] for run in self._groups]
-        self._result_count = len(references[0])
+        self._has_few_results = len(references[0]) <= input_count / 2
         names = {name for run in self._elements for element in run for name in element.fields}
         self.envelope_fields = {name for name in names if not batching.is_in_element(name)}
         left_out = set(map(batching.name_in_element, ignored))
@@ -119,10 +121,7 @@ class _Lists:
     def _identity(self, element: ResultRecord) -> Fingerprint:
         return _select(element, self._stable_in_element)
 
-    def _has_few_results(self, input_count: int) -> bool:
-        return self._result_count <= input_count / 2
-
-    def are_batches(self, input_count: int) -> bool:
+    def are_batches(self) -> bool:
         """Whether all references have the same elements, but group them differently.
 
         If the lists look like batches, a different order within the lists is enough, and so is an
@@ -131,16 +130,16 @@ class _Lists:
         elements = [Counter(map(self._identity, run)) for run in self._elements]
         if not self._stable_in_element or not _are_equal(elements):
             return False
-        if not (self._has_equal_envelopes or self._has_few_results(input_count)):
+        if not (self._has_equal_envelopes or self._has_few_results):
             return False  # Each order has its id, also if its tickets are numbered by a counter.
         ordered = [[tuple(map(self._identity, group)) for group in run] for run in self._groups]
         unordered = [Counter(frozenset(Counter(group).items()) for group in run) for run in ordered]
         if not _are_equal(unordered):
             return True
         is_irregular = not all(ordered[0]) or not _are_equal([Counter(run) for run in ordered])
-        return is_irregular and self.look_like_batches(input_count)
+        return is_irregular and self.look_like_batches()
 
-    def look_like_batches(self, input_count: int) -> bool:
+    def look_like_batches(self) -> bool:
         """Whether the lists have two of the three signs of a batch: the envelopes do not tell the
         results apart, the elements differ, and there are few results for the input.
 
@@ -150,7 +149,7 @@ class _Lists:
             return False
         elements = self._elements[0]
         has_distinct_elements = len(set(map(self._identity, elements))) >= DISTINCT * len(elements)
-        signs = self._has_equal_envelopes, has_distinct_elements, self._has_few_results(input_count)
+        signs = self._has_equal_envelopes, has_distinct_elements, self._has_few_results
         return sum(signs) >= 2
 
     def describes_batch(self, name: str) -> bool:

@@ -326,9 +326,8 @@ def explain_cause(
     if is_share_group:
         cause = cause.in_share_group or cause
     readers = [client for client in clients if client.isolation_level]
-    writers = [client for client in clients if client.acks is not None]
     summaries = {client.consumer_summary for client in readers} if cause is UNCOMMITTED else set()
     if cause in (WEAK_ACKS, NO_ACKS, NO_IDEMPOTENCE, REPLAY, OUTSIDE):
-        summaries = {client.producer_summary for client in writers}
+        summaries = {client.producer_summary for client in clients if client.acks is not None}
     fix = cause.fix_for(clients, has_manual_commits=has_manual_commits)
     return "; ".join([cause.text, *sorted(summaries)]), fix

@@ -14,7 +14,12 @@ from kcluster.tools.trials.checker.agreed_values import is_set
 from kcluster.tools.trials.checker.evidence import Evidence
 from kcluster.tools.trials.checker.expected_output import FIELDS_CONTRASTED, ExpectedOutput
 from kcluster.tools.trials.checker.ordering import Mismatch
-from kcluster.tools.trials.checker.results import FindingKind, ResultRecord, change_direction
+from kcluster.tools.trials.checker.results import (
+    FindingKind,
+    ResultRecord,
+    change_direction,
+    group_by,
+)
 
 EXAMPLES_MAX: Final = 3
 
@@ -68,18 +73,14 @@ def has_unexpected_values(output: ExpectedOutput, results: list[ResultRecord]) -
 
     A further reference may show that these values vary without a fault, as a time in minutes does.
     """
-    compared = output.with_results(results).results
-    expected_counts = output.count_by_fields(output.results)
-    return not output.count_by_fields(compared).keys() <= expected_counts.keys()
+    return bool(output.without_equal(output.with_results(results).results, output.results))
 
 
 def _explain_remainder(account: Account, evidence: Evidence) -> Iterator[Mismatch]:
     """Yield a loss for each missing result, together with a result of its row or key that nothing
     explains. Then yield the other such results."""
     output = evidence.output
-    unexplained: dict[object, list[ResultRecord]] = {}
-    for result in reversed(account.unexplained):
-        unexplained.setdefault(output.row_identity(result), []).append(result)
+    unexplained = group_by(reversed(account.unexplained), output.row_identity)
     for index, expected in enumerate(account.missing):
         others = unexplained.get(output.row_identity(expected))
         if not others:
@@ -172,8 +173,6 @@ def _find_wrong_order(
 ) -> Iterator[Mismatch]:
     absent = [*account.missing, *(entry.replaced for entry in account.entries if entry.replaced)]
     yield from ordering.find_stale_resources(output, results, absent)
-    expected_counts = output.count_by_fields(output.results)
-    changed_keys = {result.key for result in absent} | {
-        result.key for result in effective if output.fingerprint(result) not in expected_counts
-    }
+    unexpected = output.without_equal(effective, output.results)
+    changed_keys = {result.key for result in absent + unexpected}
     yield from ordering.find_reordered_keys(output, effective, changed_keys)

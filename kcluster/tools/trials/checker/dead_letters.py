@@ -24,7 +24,7 @@ import msgspec
 from kcluster.tools.trials.checker.agreed_values import shape_of
 from kcluster.tools.trials.checker.expected_output import ExpectedOutput
 from kcluster.tools.trials.checker.options import InputText, Line
-from kcluster.tools.trials.checker.results import ResultRecord
+from kcluster.tools.trials.checker.results import ResultRecord, group_by
 
 ENVELOPE_DEPTH_MAX: Final = 8
 
@@ -163,9 +163,7 @@ class _SubsetIndex:
     """
 
     def __init__(self, features_by_record: dict[InputText, Features]) -> None:
-        self._records: dict[Features, list[InputText]] = {}
-        for record, features in features_by_record.items():
-            self._records.setdefault(features, []).append(record)
+        self._records = group_by(features_by_record, features_by_record.__getitem__)
         counts = Counter(feature for features in self._records for feature in features)
         self._by_rarest: dict[Hashable, list[Features]] = {}
         for features in self._records:

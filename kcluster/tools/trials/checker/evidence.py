@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from kcluster.tools.trials.checker.expected_output import ExpectedOutput
 from kcluster.tools.trials.checker.repetition import Repetition
-from kcluster.tools.trials.checker.results import Fingerprint, ResultRecord, words_of
+from kcluster.tools.trials.checker.results import Fingerprint, ResultRecord, group_by, words_of
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -167,7 +167,4 @@ class Evidence:
 
     @functools.cached_property
     def _earlier_rows(self) -> dict[object, list[ResultRecord]]:
-        rows: dict[object, list[ResultRecord]] = {}
-        for version in self.earlier_versions:
-            rows.setdefault(self.row_of(version), []).append(version)
-        return rows
+        return group_by(self.earlier_versions, self.row_of)

@@ -37,9 +37,11 @@ from kcluster.tools.trials.checker.results import (
     Fingerprint,
     ResultRecord,
     Results,
+    Runs,
     change_direction,
     fingerprint_of,
     first_difference,
+    group_by,
     group_by_key,
     is_partitioned_by_key,
     last_values,
@@ -197,6 +199,13 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True, dict=True):
                 left.append(result)
         return left
 
+    def without_equal(
+        self, results: Iterable[ResultRecord], others: Iterable[ResultRecord]
+    ) -> list[ResultRecord]:
+        """Return the results that equal none of `others`."""
+        known = self.count_by_fields(others)
+        return [result for result in results if self.fingerprint(result) not in known]
+
     def count_by_fields(self, results: Iterable[ResultRecord]) -> Counter[Fingerprint]:
         return Counter(map(self.fingerprint, results))
 
@@ -266,7 +275,7 @@ def _as_in_sql(row: ResultRecord, field: str) -> str:
 
 def infer_expected_output(
     name: str,
-    references: Sequence[list[ResultRecord]],
+    references: Runs,
     *,
     by_last_value: bool,
     may_have_order: bool,
@@ -281,9 +290,7 @@ def infer_expected_output(
     """
     ignored = {field for result in references[0] for field in result.fields if field in ignored}
 
-    def expected_output_from_runs(
-        runs: Sequence[list[ResultRecord]], *, with_keys: bool
-    ) -> ExpectedOutput:
+    def expected_output_from_runs(runs: Runs, *, with_keys: bool) -> ExpectedOutput:
         varying = varying_fields(runs, with_keys=with_keys) | ignored
         stable = frozenset(
             name for result in runs[0] for name in result.fields if name not in varying
@@ -292,9 +299,7 @@ def infer_expected_output(
             name=name, results=runs[0], stable=stable, varying=sorted(varying), database=database
         )
 
-    def with_agreed_values(
-        output: ExpectedOutput, runs: Sequence[list[ResultRecord]]
-    ) -> ExpectedOutput:
+    def with_agreed_values(output: ExpectedOutput, runs: Runs) -> ExpectedOutput:
         varying = set(output.varying) - ignored
         agreed = learn_agreed_values(
             runs, stable=output.stable, varying=varying, initial_rows=initial_rows
@@ -338,7 +343,7 @@ def infer_expected_output(
     )
 
 
-def _hint_for_differing_runs(output: ExpectedOutput, runs: Sequence[list[ResultRecord]]) -> str:
+def _hint_for_differing_runs(output: ExpectedOutput, runs: Runs) -> str:
     if field := _field_that_makes_runs_differ(output, runs):
         return (
             f"--ignore {shlex.quote(field)}, without which the runs agree; it has the same values"
@@ -361,9 +366,7 @@ def hint_for_other_results(output: ExpectedOutput) -> str:
     )
 
 
-def _field_that_makes_runs_differ(
-    output: ExpectedOutput, runs: Sequence[list[ResultRecord]]
-) -> str | None:
+def _field_that_makes_runs_differ(output: ExpectedOutput, runs: Runs) -> str | None:
     if _have_equal_results(output, runs) or len(set(map(len, runs))) > 1:
         return None
     fields = dict.fromkeys(name for result in runs[0] for name, _ in output.compared_fields(result))
@@ -388,9 +391,7 @@ def with_row_trends(
     output = replace(output, trends=dict.fromkeys(changing, 0))
     if not changing or len(set(map(output.row_identity, output.results))) < len(output.results):
         return replace(output, trends={})
-    values: dict[object, list[ResultRecord]] = {}
-    for result in itertools.chain(*history, output.results):
-        values.setdefault(output.row_identity(result), []).append(result)
+    values = group_by(itertools.chain(*history, output.results), output.row_identity)
     pairs = [pair for key_results in values.values() for pair in itertools.pairwise(key_results)]
     directions: dict[str, set[int]] = {field: set() for field in changing}
     for old, later in pairs:
@@ -431,9 +432,7 @@ def _changing_fields(
     return changing | was_empty
 
 
-def _ordered_resources(
-    output: ExpectedOutput, references: Sequence[list[ResultRecord]]
-) -> frozenset[str]:
+def _ordered_resources(output: ExpectedOutput, references: Runs) -> frozenset[str]:
     first, *others = map(output.sequences_by_resource, references)
     return frozenset(
         resource
@@ -442,7 +441,7 @@ def _ordered_resources(
     )
 
 
-def _is_aggregation(last: ExpectedOutput, references: Sequence[list[ResultRecord]]) -> bool:
+def _is_aggregation(last: ExpectedOutput, references: Runs) -> bool:
     """Whether an output looks like an aggregation.
 
     The intermediate values of an aggregation differ a lot between the fault-free runs, while the
@@ -456,7 +455,7 @@ def _is_aggregation(last: ExpectedOutput, references: Sequence[list[ResultRecord
     return has_repetitions or differing >= INTERMEDIATE * (first.total() + second.total())
 
 
-def _runs_agree(output: ExpectedOutput, runs: Sequence[list[ResultRecord]]) -> bool:
+def _runs_agree(output: ExpectedOutput, runs: Runs) -> bool:
     """Whether all runs have the same results in the compared fields.
 
     The answer is False if nothing would be left to compare: if the values are all alike without the
@@ -471,7 +470,7 @@ def _runs_agree(output: ExpectedOutput, runs: Sequence[list[ResultRecord]]) -> b
     return (bool(output.database) or not is_empty) and _have_equal_results(output, runs)
 
 
-def _have_equal_results(output: ExpectedOutput, runs: Sequence[list[ResultRecord]]) -> bool:
+def _have_equal_results(output: ExpectedOutput, runs: Runs) -> bool:
     counts = output.count_by_fields(output.results)
     return all(output.count_by_fields(results) == counts for results in runs)
 

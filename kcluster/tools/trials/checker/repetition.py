@@ -66,9 +66,9 @@ def learn_repetition(output: ExpectedOutput, repeated: Readings, growing: Readin
     reference "later part", and then those of the whole input. Either may be empty."""
     once, twice = repeated[:2] if len(repeated) > 1 else ([], [])
     later_part, whole = growing or ([], [])
-    changed = _without_equal(output, twice, once)
+    changed = output.without_equal(twice, once)
     repeated_fields = _changed_fields(output, once, changed)
-    growing_fields = _changed_fields(output, whole, _without_equal(output, later_part, whole))
+    growing_fields = _changed_fields(output, whole, output.without_equal(later_part, whole))
     totals = {
         field
         for result in whole
@@ -112,13 +112,6 @@ def _values_of(results: list[ResultRecord], fields: set[str]) -> set[tuple[str, 
     items = [item for result in results for item in result.fields.items() if item[0] in fields]
     counts = Counter(field for field, _ in items)
     return {*items, *((field, None) for field in fields if counts[field] < len(results))}
-
-
-def _without_equal(
-    output: ExpectedOutput, results: list[ResultRecord], others: list[ResultRecord]
-) -> list[ResultRecord]:
-    known = output.count_by_fields(others)
-    return [result for result in results if output.fingerprint(result) not in known]
 
 
 def _changed_fields(

@@ -24,6 +24,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 T = TypeVar("T")
+K = TypeVar("K")
 
 STATE: Final = "the state"
 """The name of the output that the command of `--state` prints."""
@@ -272,7 +273,7 @@ def change_direction(old: ResultRecord, new: ResultRecord, field: str) -> int:
     return 1 if after > before else -1
 
 
-def varying_fields(runs: Sequence[list[ResultRecord]], *, with_keys: bool) -> set[str]:
+def varying_fields(runs: Runs, *, with_keys: bool) -> set[str]:
     """Return the fields that do not have the same values in all runs, in any order."""
     varying: set[str] = set()
     for other in runs[1:]:
@@ -291,11 +292,15 @@ def words_of(text: str) -> set[str]:
     return set(re.findall(r"[^\W_]+", text.casefold()))
 
 
-def group_by_key(results: Iterable[ResultRecord]) -> dict[str | None, list[ResultRecord]]:
-    groups: dict[str | None, list[ResultRecord]] = {}
-    for result in results:
-        groups.setdefault(result.key, []).append(result)
+def group_by(items: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
+    groups: dict[K, list[T]] = {}
+    for item in items:
+        groups.setdefault(key(item), []).append(item)
     return groups
+
+
+def group_by_key(results: Iterable[ResultRecord]) -> dict[str | None, list[ResultRecord]]:
+    return group_by(results, lambda result: result.key)
 
 
 def is_partitioned_by_key(results: list[ResultRecord]) -> bool:

@@ -108,7 +108,7 @@ def _combine_by_trial(runs: Sequence[CheckedRun], circumstances: Circumstances) 
 def _combine(runs: Sequence[CheckedRun]) -> CheckedRun:
     """Return the worst run of a trial. Its findings name the first fault point that has shown them,
     and the other kinds of findings at fault points are added."""
-    worst = min(runs, key=_rank)
+    worst = max(runs, key=_rank)
     report = worst.report
     if worst.outcome.is_needless and report.findings:  # The run counts only for its findings.
         report = replace(report, outcome="differs", reason="")
@@ -151,14 +151,14 @@ def _point_reports(runs: Sequence[CheckedRun]) -> list[PointReport]:
     return reports
 
 
-def _rank(run: CheckedRun) -> list[bool]:
-    """Return the key that sorts the runs of one trial so that the worst run comes first.
+def _rank(run: CheckedRun) -> tuple[bool, ...]:
+    """Return the key that sorts the runs of one trial so that the worst run comes last.
 
     A trial may have a run with many records and a run with a single record, for example.
     """
     outcome = run.outcome
     is_stopped = outcome.obstacle is Obstacle.STOPPED
-    problems = (
+    return (
         outcome.obstacle is not Obstacle.NOT_APPLICABLE,
         FindingKind.LOST in outcome.finding_kinds,
         outcome.has_failed,
@@ -169,7 +169,6 @@ def _rank(run: CheckedRun) -> list[bool]:
         bool(outcome.finding_kinds),
         is_stopped,
     )
-    return [not has_problem for has_problem in problems]
 
 
 def _describe_program(
