@@ -29,7 +29,7 @@ def statements(*texts: str) -> list[RequestShape]:
 
 def tracer_after(of_one_record, of_many_records=()) -> tracing._Tracer:
     tracer = tracing._Tracer(Mock(), Mock(), [("orders", number) for number in range(20)])
-    tracer._requests[5] = {DATABASE: of_one_record}
+    tracer._requests[5] = [(DATABASE, shape) for shape in of_one_record]
     tracer._batch_requests.update((DATABASE, shape) for shape in of_many_records)
     return tracer
 

@@ -5,7 +5,7 @@ The estimates are for a program that passes. Only the order and the progress lin
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from typing import Final
 
 import msgspec
@@ -37,14 +37,13 @@ class Task(msgspec.Struct, frozen=True, eq=False, kw_only=True):
     """One for each fault that it injects; empty for a trial that does not apply."""
 
 
-def in_order(tasks: Iterable[Task], jobs: int) -> list[Task]:
+def in_order(tasks: Sequence[Task], jobs: int) -> list[Task]:
     """Put the most revealing trials first. If the others run one at a time, the SQL errors
     follow, and then the quickest, so that a loss shows early. Otherwise the longest comes first, so
     that all end together.
 
     A sweep that has no estimate before the trace counts as the shortest other sweep.
     """
-    tasks = list(tasks)
     sweeps_s = [sum(task.estimates_s) for task in tasks if isinstance(task.subject, Sweep)]
     shortest_sweep_s = min(filter(None, sweeps_s), default=0)
 

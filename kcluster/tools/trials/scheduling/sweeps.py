@@ -36,7 +36,7 @@ from kcluster.tools.trials.runs.run import ProgramRun, open_run
 from kcluster.tools.trials.runs.shared_setup import SharedSetup
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered, Patience, TrialContext
 from kcluster.tools.trials.scenario_steps.point_faults import fail_point
-from kcluster.tools.trials.scheduling.tracing import Trace, TracedRecord
+from kcluster.tools.trials.scheduling.tracing import Trace, TracedRecord, affordable_count
 from kcluster.tools.trials.scheduling.trial_planning import InputPhases
 
 TRIES_PER_POINT: Final = 2
@@ -158,7 +158,7 @@ class SweepRunner:
         too_many = Abandoned(
             Obstacle.NOT_TRIGGERED, "the program commits too rarely for so many points"
         )
-        self.leave_out(too_many, keep_count=self._trace.affordable_count)
+        self.leave_out(too_many, keep_count=affordable_count(self._trace.commit_s))
         while self._open:
             self._try_points_in_one_run()
             if self._unjudged is not None:

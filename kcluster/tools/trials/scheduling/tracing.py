@@ -73,6 +73,8 @@ _NO_TLS: Final = (
 _PROBE_DELAY_S: Final = 0.001
 """A fault with this delay only counts requests."""
 
+_Request = tuple[Target, RequestShape]
+
 
 class TracedRecord(msgspec.Struct, frozen=True):
     index: int
@@ -98,10 +100,6 @@ class Trace(msgspec.Struct, frozen=True):
     uncovered_statements: dict[str, list[str]] = {}
     """Each dependency that is PostgreSQL, with the verbs of the statements to which the relay
     cannot give an SQL error although the server could."""
-
-    @property
-    def affordable_count(self) -> int:
-        return _affordable_count(self.commit_s)
 
 
 def describe_gaps(trace: Trace) -> list[str]:
@@ -149,7 +147,7 @@ def describe_gaps(trace: Trace) -> list[str]:
     return gaps
 
 
-def _affordable_count(commit_s: float) -> int:
+def affordable_count(commit_s: float) -> int:
     """Return for how many records, one after the other, a run waits for a commit."""
     return max(int(SWEEP_COMMITS_S / max(commit_s, 1)), 2)
 
@@ -203,12 +201,12 @@ class _Tracer:
         self._profile = profile
         self._lines = lines
         self._probes: dict[tuple[Target, str], list[InjectedFault]] = {}
-        self._batch_requests: Counter[tuple[Target, RequestShape]] = Counter()
+        self._batch_requests: Counter[_Request] = Counter()
         """The requests of the records after the first fifth that were not given alone."""
         self.given_count = 0
-        self._requests: dict[int, dict[Target, list[RequestShape]]] = {}
+        self._requests: dict[int, list[_Request]] = {}
         """The requests that have followed each traced record, by the record's index."""
-        self._background: set[tuple[Target, RequestShape]] = set()
+        self._background: set[_Request] = set()
         """The requests that only read, and also come without a record."""
         self.ambiguous: list[str] = []
         """The other requests of traced records that also come without a record."""
@@ -221,7 +219,8 @@ class _Tracer:
         for index, requests in self._requests.items():
             path: list[FaultPoint] = []
             statements: list[FaultPoint] = []
-            for target, shapes in requests.items():
+            for target in dict.fromkeys(target for target, _ in requests):
+                shapes = [shape for other, shape in requests if other == target]
                 caused = [shape for shape in shapes if (target, shape) not in self._background]
                 path += _points_of(target, [s for s in caused if not isinstance(s, Statement)])
                 statements += _points_of(target, [s for s in caused if isinstance(s, Statement)])
@@ -230,11 +229,8 @@ class _Tracer:
 
     @property
     def uncovered_statements(self) -> dict[str, list[str]]:
-        seen = set(self._batch_requests)
-        for requests in self._requests.values():
-            seen.update((target, shape) for target in requests for shape in requests[target])
         verbs: dict[str, set[str]] = {}
-        for target, shape in seen:
+        for target, shape in itertools.chain(self._batch_requests, *self._requests.values()):
             if isinstance(shape, Statement):
                 uncovered = verbs.setdefault(target.name, set())
                 if shape.role is Role.UNCOVERED:
@@ -244,7 +240,7 @@ class _Tracer:
     @property
     def spare_count(self) -> int:
         """For how many further records there is time."""
-        return max(_affordable_count(min(self.commit_times_s)) - len(self.commit_times_s), 0)
+        return max(affordable_count(min(self.commit_times_s)) - len(self.commit_times_s), 0)
 
     def add_probes(self, stack: contextlib.ExitStack[bool | None]) -> None:
         """Let the brokers count the requests that write results and commit."""
@@ -267,10 +263,9 @@ class _Tracer:
         if count > self.given_count:
             requests = self._send_and_watch(count)
             if not is_warm_up:
-                for target, shapes in requests.items():
-                    self._batch_requests.update((target, shape) for shape in shapes)
+                self._batch_requests.update(requests)
 
-    def _send_and_watch(self, count: int) -> dict[Target, list[RequestShape]]:
+    def _send_and_watch(self, count: int) -> list[_Request]:
         """Give the input up to this many records, and keep the reference. Return the requests to
         each dependency whose requests can be told apart."""
         run = self._run
@@ -282,39 +277,34 @@ class _Tracer:
         run.setup.histories.references.append(run.history)
         self.given_count = count
         relays = run.dependencies.relays
-        requests = read_requests()
-        return {
-            target: requests[target] for target in requests if not relays[target.name].is_opaque
-        }
+        return [
+            (target, shape)
+            for target, shape in read_requests()
+            if not relays[target.name].is_opaque
+        ]
 
-    def _watch(self) -> Callable[[], dict[Target, list[RequestShape]]]:
+    def _watch(self) -> Callable[[], list[_Request]]:
         """Return a function that returns the requests to each dependency since this call."""
         targets = self._profile.dependencies_with_points
         relays = {target: self._run.dependencies.relays[target.name] for target in targets}
         requests = {target: relay.watch() for target, relay in relays.items()}
         statements = {target: relay.watch_statements() for target, relay in relays.items()}
-        return lambda: {target: requests[target] + statements[target] for target in targets}
+        return lambda: [
+            (target, shape) for target in targets for shape in requests[target] + statements[target]
+        ]
 
     def watch_idle_program(self) -> None:
         """Learn which requests come without a record. The wait is longer while a request is
         unexplained that has followed some records more often than others."""
         run = self._run
-        counts = [
-            Counter((target, shape) for target in requests for shape in requests[target])
-            for requests in self._requests.values()
-        ]
+        counts = [Counter(requests) for requests in self._requests.values()]
         reading = set(filter(_only_reads, itertools.chain(*counts, self._batch_requests)))
         irregular = {request for request in reading if len({c[request] for c in counts}) > 1}
-        read_requests = self._watch()
-
-        def idle_requests() -> set[tuple[Target, RequestShape]]:
-            requests = read_requests()
-            return {(target, shape) for target in requests for shape in requests[target]}
-
+        idle_requests = self._watch()
         run.sleep_until(never, run.plan.settle, "health checks")
-        run.sleep_until(lambda: irregular <= idle_requests(), IDLE_S, "health checks")
-        self._background = reading & idle_requests()
-        others = idle_requests().intersection(itertools.chain(*counts)) - reading
+        run.sleep_until(lambda: irregular <= set(idle_requests()), IDLE_S, "health checks")
+        self._background = reading & set(idle_requests())
+        others = set(idle_requests()).intersection(itertools.chain(*counts)) - reading
         names = {
             f"{shape.name or 'a request'} to {target.name}"
             for target, shape in others
@@ -370,7 +360,7 @@ class _Tracer:
         for (target, api), count in (self._count_hits() - hits_before).items():
             request_count = 1 if target == COORDINATORS else count
             shape = RequestShape(api, zlib.crc32(api.encode()))
-            requests.setdefault(target, []).extend([shape] * request_count)
+            requests += [(target, shape)] * request_count
         if any(
             output.count_run_by_fields(before) != output.count_run_by_fields(run.history.results)
             for output in self._profile.outputs
@@ -383,7 +373,7 @@ class _Tracer:
         )
 
 
-def _only_reads(request: tuple[Target, RequestShape]) -> bool:
+def _only_reads(request: _Request) -> bool:
     target, shape = request
     return shape.name.removeprefix("BEGIN+") in _ONLY_READING.get(target.kind, ())
 

@@ -79,8 +79,7 @@ class TrialRunner:
         self._stop_s = stop_s
         self._has_loss = False
         self._references = setup.histories.references
-        self._input_locks: dict[frozenset[Line], threading.Lock] = {}
-        self._question_locks: dict[Question, threading.Lock] = {}
+        self._reference_locks: dict[frozenset[Line] | Question, threading.Lock] = {}
         self._first_loss_lock = threading.Lock()
         self._trace_lock = threading.Lock()
         self._trace: Trace | None = None
@@ -164,7 +163,7 @@ class TrialRunner:
 
     def _results_without_faults(self, lines: Sequence[Line]) -> Results:
         """Return the results of a part of the input. Trials share the reference that has them."""
-        with self._input_locks.setdefault(frozenset(lines), threading.Lock()):
+        with self._reference_locks.setdefault(frozenset(lines), threading.Lock()):
             reference = find_reference(self._references, lines)
             if reference is None:
                 reference = run_reference(self._setup, self._profile.pace, lines=lines)
@@ -173,7 +172,7 @@ class TrialRunner:
 
     def _ask(self, question: Question) -> None:
         """Make the reference that answers this question. Trials share it."""
-        with self._question_locks.setdefault(question, threading.Lock()):
+        with self._reference_locks.setdefault(question, threading.Lock()):
             if find_answer(self._references, question) is None:
                 self._references.append(ask_program(self._setup, self._profile, question))
 
@@ -254,6 +253,10 @@ class TrialRunner:
 
     def _abandoned_by(self, error: Exception) -> Abandoned:
         """Return why a run has ended early. Raises RunsCancelled unless a loss has stopped it."""
+        if isinstance(error, TrialNotApplicable):
+            return Abandoned(Obstacle.NOT_APPLICABLE, str(error))
+        if isinstance(error, TrialInconclusive):
+            return Abandoned(Obstacle.TOO_LITTLE_INPUT, str(error))
         if not isinstance(error, RunsCancelled):
             return Abandoned(Obstacle.NOT_TRIGGERED, str(error))
         if not self._is_stopped:
@@ -289,13 +292,7 @@ class TrialRunner:
             if _may_be_too_short(history) and not self._shows_loss(history):
                 self._report(history, trial)
                 history = self._try(trial, phases, is_second_try=True)
-        except TrialNotApplicable as error:
-            history = History(trial=trial, abandoned=Abandoned(Obstacle.NOT_APPLICABLE, str(error)))
-        except TrialInconclusive as error:
-            history = History(
-                trial=trial, abandoned=Abandoned(Obstacle.TOO_LITTLE_INPUT, str(error))
-            )
-        except (ProgramExited, RunsCancelled) as error:
+        except (TrialNotApplicable, TrialInconclusive, ProgramExited, RunsCancelled) as error:
             history = History(trial=trial, abandoned=self._abandoned_by(error))
         self._report(history, trial)
         setup.progress.expect(trial, ())
