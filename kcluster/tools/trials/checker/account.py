@@ -83,7 +83,8 @@ class _Reasons:
     def __init__(self, evidence: Evidence) -> None:
         self._evidence = evidence
         self._output = evidence.output
-        self._optional = _MoreInput(evidence, evidence.with_optional, evidence.optional_count)
+        with_optional = evidence.output.results if evidence.optional_count else []
+        self._optional = _MoreInput(evidence, with_optional, evidence.optional_count)
         self._aborted = _MoreInput(evidence, evidence.with_aborted, evidence.aborted_count)
         self._malformed_left = evidence.malformed_results_max
         self._repeatable = set(map(self._output.fingerprint, evidence.required))

@@ -85,7 +85,7 @@ def check(
     if requests and not find_loss(differences) and obstacle is not Obstacle.UNFINISHED:
         obstacle = Obstacle.REFUSED_REQUESTS
         text = f"{refusals.refusal_text(requests)}, so a loss could go unnoticed"
-    report = _report_without_findings(history)
+    report = _report_without_findings(trial, history)
     if not history.abandoned:
         differences = [*differences, *_exits_at_rebalance(history)]
     findings = [_make_finding(difference, history, profile) for difference in differences]
@@ -258,9 +258,7 @@ def _make_finding(difference: ResultDifference, history: History, profile: Profi
     )
 
 
-def _report_without_findings(history: History) -> TrialReport:
-    trial = history.trial
-    assert trial is not None
+def _report_without_findings(trial: Trial, history: History) -> TrialReport:
     progress = Progress.from_events(history.events)
     readings = [] if history.is_job else history.events_of(Reading)
     begun_s = next((event.at_s for event in (*readings, *history.events)), 0)

@@ -129,18 +129,15 @@ def _cause_of_loss(
         and all(writer.is_transactional for writer in writers)
     ):
         return causes.COMMIT_WITHOUT_TRANSACTION
-    if _has_lost_after_repetition(history, profile):
+    repeats_input = trial.scenario_id in ("no-commit", "evict") and not fault
+    if repeats_input and _has_lost_after_repetition(history, profile):
         return causes.SKIPS_OR_FORGETS if output in profile.covering else causes.SKIPS_WITH_REPEATED
     return cause
 
 
 def _has_lost_after_repetition(history: History, profile: Profile) -> bool:
-    """Whether the fault has only made input come again, and no commit was too early: none came
+    """Whether no commit was too early in a trial that only makes input come again: none came
     during the fault, and the input before it has its results."""
-    trial = history.trial
-    assert trial is not None
-    if trial.scenario_id not in ("no-commit", "evict") or trial.point_fault:
-        return False
     steps = [
         type(event)
         for event in history.events

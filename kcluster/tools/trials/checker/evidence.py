@@ -46,10 +46,6 @@ class Evidence:
     """Returns the words that the input and the results without faults have."""
 
     @property
-    def with_optional(self) -> list[ResultRecord]:
-        return self.output.results if self.optional_count else []
-
-    @property
     def ends_empty(self) -> bool:
         """Whether the output is a table in which the program leaves no new row without faults."""
         rows = self.output.results

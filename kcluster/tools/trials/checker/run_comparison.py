@@ -216,20 +216,17 @@ class RunComparison:
         made it repeat work that had taken effect in part."""
         trial = self._trial
         profile = self._profile
-        if any(event.cause != "first" for event in self._starts_during_work()):
+        # The work ends when the program is stopped with all its input committed.
+        during_work = itertools.takewhile(
+            lambda event: not isinstance(event, Stopped) or event.is_stalled, self._history.events
+        )
+        if any(isinstance(event, Started) and event.cause != "first" for event in during_work):
             return True
         if self.ledger.malformed_count:
             return False
         is_only_target = not profile.target_topics and len(profile.first.dependencies) == 1
         refuses_all = trial.scenario.refuses_at_once and trial.point_fault is None
         return not (refuses_all and trial.target.is_dependency and is_only_target)
-
-    def _starts_during_work(self) -> list[Started]:
-        """Return the starts before the program was stopped with all its input committed."""
-        events = itertools.takewhile(
-            lambda event: not isinstance(event, Stopped) or event.is_stalled, self._history.events
-        )
-        return [event for event in events if isinstance(event, Started)]
 
     def _earlier_versions(
         self, output: ExpectedOutput, results: list[ResultRecord], of_required: list[ResultRecord]
