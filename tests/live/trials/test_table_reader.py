@@ -15,7 +15,7 @@ import msgspec
 import pytest
 
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.checker.tables import TABLE, ForeignKey, Table
+from kcluster.tools.trials.checker.tables import ForeignKey, Table
 from tests.support.waiting import wait_until
 
 psycopg = pytest.importorskip("psycopg")
@@ -59,7 +59,7 @@ class Run:
     def read(self):
         """Return the new rows and the removed rows of each table."""
         return {
-            output.removeprefix(TABLE): tuple(
+            output.removeprefix("table "): tuple(
                 [json.loads(record.value) for record in records if record.is_removed == is_removed]
                 for is_removed in (False, True)
             )
