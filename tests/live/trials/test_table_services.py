@@ -29,6 +29,7 @@ SERVICES = {
     "rolls-back-and-goes-on": (BROKEN, "refuse", "the connection still works then"),
     "rolls-back-and-retries": (HELD, "refuse", ""),
     "retries-only-deadlocks": (BROKEN, "refuse", "got a statement timeout once"),
+    "drops-known-pair": (BROKEN, "no-commit", "one duplicate key"),
     "loses-balance": (BROKEN, "refuse", "balances.total of customer c"),
     "keeps-balance": (HELD, "refuse no-commit", "compared table balances and table orders"),
     "loses-account": (BROKEN, "refuse", "accounts.total of customer c"),

@@ -308,22 +308,32 @@ def retries_only_the_second(order):
     count_attempts(order, repeats_all=False)
 
 
+@service
+def drops_known_pair(*orders):
+    """It reads two orders at a time, so the orders that a kill repeats fill a whole batch."""
+    rows = ", ".join(f"({order['id']})" for order in orders)
+    with contextlib.suppress(psycopg.errors.UniqueViolation):
+        execute(f"insert into orders (id) values {rows}", {})
+
+
 def main():
     handler = HANDLERS[sys.argv[1]]
     settings = {"group.id": "app", "auto.offset.reset": "earliest", "enable.auto.commit": False}
     consumer = Consumer({"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"], **settings})
     consumer.subscribe(["orders", RETRY_TOPIC])
     while True:
-        record = consumer.poll(0.2)
-        if record is None or record.error():
+        events = consumer.consume(2 if handler is drops_known_pair else 1, 0.2)
+        records = [event for event in events if not event.error()]
+        if not records:
             continue
         try:
-            order = json.loads(record.value())
+            orders = [json.loads(record.value()) | {"topic": record.topic()} for record in records]
         except (ValueError, TypeError):
             print("skipped a malformed record")
         else:
-            handler(order | {"topic": record.topic()})
-        consumer.commit(record, asynchronous=False)
+            handler(*orders)
+        for record in records:
+            consumer.commit(record, asynchronous=False)
 
 
 if __name__ == "__main__":

@@ -15,6 +15,7 @@ from kcluster.tools.trials.checker.history import (
     FaultEnded,
     Histories,
     History,
+    InputGiven,
     Killed,
     Started,
 )
@@ -115,8 +116,12 @@ def _cause_of_loss(
         return causes.UNFINISHED_TRANSACTION
     if fault and fault.failure.is_sql_error and not is_fed:
         return causes.IGNORED_SQL_ERROR
+    has_new_input = not fault or len(history.events_of(InputGiven)) > 2
+    repeats_input = trial.scenario_id in ("no-commit", "evict") and has_new_input
+    skips = causes.SKIPS_OR_FORGETS if output in profile.covering else causes.SKIPS_WITH_REPEATED
+    likely = skips if repeats_input and _has_lost_after_repetition(history, profile) else cause
     if trial.fault_target.is_dependency:
-        return causes.ANSWER_BEFORE_RESPONSE if is_fed else cause
+        return causes.ANSWER_BEFORE_RESPONSE if is_fed else likely
     if any(writer.acks in trial.scenario.losing_acks for writer in writers):
         has_no_acks = any(writer.acks == 0 for writer in writers)
         return causes.NO_ACKS if has_no_acks and not is_fed else causes.WEAK_ACKS
@@ -129,10 +134,7 @@ def _cause_of_loss(
         and all(writer.is_transactional for writer in writers)
     ):
         return causes.COMMIT_WITHOUT_TRANSACTION
-    repeats_input = trial.scenario_id in ("no-commit", "evict") and not fault
-    if repeats_input and _has_lost_after_repetition(history, profile):
-        return causes.SKIPS_OR_FORGETS if output in profile.covering else causes.SKIPS_WITH_REPEATED
-    return cause
+    return likely
 
 
 def _has_lost_after_repetition(history: History, profile: Profile) -> bool:

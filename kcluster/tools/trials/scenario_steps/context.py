@@ -97,6 +97,8 @@ class TrialContext(msgspec.Struct, kw_only=True):
     profile: Profile
     trial: Trial
     phases: InputPhases
+    is_last_point: bool = False
+    """Whether a sweep needs no input for further fault points."""
     is_second_try: bool
     """Whether a first try has not triggered the failure, or may have ended it too early."""
     refusal: Refusal | None = None
@@ -148,6 +150,13 @@ class TrialContext(msgspec.Struct, kw_only=True):
         self.run.record(FaultEnded, refusal=self.refusal)
         if is_rest_due:
             self.run.send_input(self.phases.after)
+
+    def restart_with_later_input(self) -> None:
+        """End the fault while the program is down, so that it reads repeated and new records."""
+        self.run.observe()  # A commit that was stored before the kill belongs to the fault.
+        self.end_fault()
+        if not self.run.instance.is_started:  # New input starts a job.
+            self.run.restart()
 
     def feed_until_write_fault(self, faults: list[InjectedFault]) -> None:
         """Send the input that belongs under the faults, and wait until a write triggers a fault."""

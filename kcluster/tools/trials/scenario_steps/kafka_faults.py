@@ -69,10 +69,7 @@ def kill_before_commit(context: TrialContext) -> None:
             context.feed_until_commit_fault(commits)
         run.note("it has stored results, but its commit is not stored")
         run.kill()
-    run.observe()  # A commit that was stored before the kill belongs to the fault.
-    context.end_fault()
-    if not run.instance.is_started:  # New input starts a job.
-        run.restart()
+    context.restart_with_later_input()
 
 
 def kill_before_first_commit(context: TrialContext) -> None:

@@ -52,6 +52,11 @@ def fail_point(context: TrialContext, patience: Patience) -> None:
         elif fault.failure.kills:
             context.await_early_commit()
             run.kill()
+    # Many repeated records may fill whole batches, but a single one shares its batch with new ones.
+    is_stored = fault.failure is PointFailure.KILL_AFTER and fault.point.target.is_dependency
+    if is_stored and context.is_last_point and not context.profile.covering:
+        context.restart_with_later_input()
+        return
     if fault.failure.kills:
         run.restart()
     run.record(FaultEnded, run.with_offsets("the fault ends"), refusal=context.refusal)

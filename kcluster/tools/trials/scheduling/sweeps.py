@@ -205,7 +205,12 @@ class SweepRunner:
         run.begin_history(history)
         run.pace = pace_of(trial, self._profile)
         context = TrialContext(
-            run=run, profile=self._profile, trial=trial, phases=phases, is_second_try=False
+            run=run,
+            profile=self._profile,
+            trial=trial,
+            phases=phases,
+            is_second_try=False,
+            is_last_point=len(self._open) == 1,
         )
         self._tries[point.identity] += 1
         try:

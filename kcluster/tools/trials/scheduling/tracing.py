@@ -127,7 +127,7 @@ def describe_gaps(trace: Trace) -> list[str]:
     ]
     if any(record.statements for record in trace.records):
         gaps.append(
-            "the trial refuse sends no SQL errors other than a statement timeout (57014), a"
+            "the trial refuse sends no SQL errors other than a single statement timeout (57014), a"
             " deadlock (40P01), and at COMMIT a serialization failure (40001)"
         )
     rare = {
