@@ -52,6 +52,8 @@ def test_a_task_reads_only_the_topics_that_have_its_partition(cluster: FakeKafka
 
 
 def test_the_commands_show_processes_tasks_and_the_topology(cluster: FakeKafkaRelease) -> None:
+    assert "lag at least 2" in printed("describe", "app"), "the end of by-key-2 is not known"
+    cluster.create("by-key", 3)
     text = printed("describe", "app")
     assert (
         "app streams group Stable epoch 0 members 1 processes 1 group coordinator 3 lag 2" in text
