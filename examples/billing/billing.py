@@ -20,7 +20,7 @@ def main() -> None:
     while True:
         order = orders.poll(1)
         if order is not None and not order.error():
-            invoices.produce("invoices", b"invoice for " + order.value(), order.key())
+            invoices.produce("invoices", b"invoice for " + (order.value() or b""), order.key())
             invoices.flush()
 
 

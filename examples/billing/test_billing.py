@@ -22,7 +22,7 @@ SERVICE = Path(__file__).with_name("billing.py")
 @pytest.fixture(autouse=True)
 def billing(kcluster: Cluster) -> Iterator[None]:
     """The service runs while a test runs, and uses the cluster of the test."""
-    kcluster.topic("orders", partitions=3)
+    kcluster.topic("orders", num_partitions=3)
     kcluster.topic("invoices")
     environment = os.environ | {"KAFKA_BOOTSTRAP_SERVERS": kcluster.bootstrap}
     with subprocess.Popen([sys.executable, SERVICE], env=environment) as service:

@@ -23,8 +23,8 @@ def main(id: str) -> None:
         Consumer(
             servers,
             "orders",
-            group="invoices",
-            auto_commit=False,
+            group_id="invoices",
+            enable_auto_commit=False,
             isolation_level="read_committed",
             # With an instance id, a restarted service gets its partitions back at once.
             membership=MembershipSettings(instance_id=id),

@@ -21,17 +21,17 @@ def start(kcluster: Cluster) -> subprocess.Popen[bytes]:
     return subprocess.Popen([sys.executable, SERVICE, "invoices-1"], env=environment)
 
 
-def invoices(kcluster: Cluster, count: int) -> list[bytes | None]:
+def invoices(kcluster: Cluster, count: int) -> list[bytes]:
     """The values of the first `count` committed invoices, and of all that follow them now."""
-    found = []
+    found: list[bytes] = []
     with kcluster.consumer("invoices", isolation_level="read_committed") as consumer:
         while len(found) < count or not consumer.is_at_end:
-            found += [invoice.value for invoice in consumer.poll()]
+            found += [invoice.value or b"" for invoice in consumer.poll()]
     return found
 
 
 def test_each_order_gets_one_invoice_whatever_is_killed(kcluster: Cluster) -> None:
-    orders = kcluster.topic("orders", partitions=3)
+    orders = kcluster.topic("orders", num_partitions=3)
     kcluster.topic("invoices")
     service = start(kcluster)
     try:

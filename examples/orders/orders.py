@@ -28,9 +28,9 @@ async def write(where: dict[str, Any], count: int) -> None:
 async def add_up(where: dict[str, Any], count: int) -> dict[str, int]:
     """What each customer has ordered, of the first `count` that this group has not seen."""
     totals: dict[str, int] = {}
-    async with AsyncConsumer(topics=TOPIC, group="totals", **where) as consumer:
+    async with AsyncConsumer(topics=TOPIC, group_id="totals", **where) as consumer:
         while count:
-            for record in await consumer.poll(limit=count):
+            for record in await consumer.poll(max_records=count):
                 customer = (record.key or b"").decode()
                 totals[customer] = (
                     totals.get(customer, 0) + json.loads(record.value or "null")["amount"]
@@ -50,7 +50,7 @@ async def main() -> None:
         where = {"bootstrap_servers": options.bootstrap}
     async with AsyncAdmin(**where) as admin:
         try:
-            await admin.create_topic(TOPIC, partitions=3)
+            await admin.create_topic(TOPIC, num_partitions=3)
         except ApiError as refused:
             if refused.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
                 raise

@@ -36,7 +36,7 @@ from typing import TextIO
 from events import PAGE_VIEWS, SEARCHES
 
 try:
-    from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
+    from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
 except ModuleNotFoundError:
     sys.exit("this example needs a Kafka client: pip install confluent-kafka")
 
@@ -72,8 +72,12 @@ class Counts:
         for place in places:
             self.next.pop(place, None)
 
-    def take(self, topic: str, partition: int, offset: int, value: bytes) -> None:
-        event = json.loads(value)
+    def take(self, message: Message) -> None:
+        topic = message.topic()
+        partition = message.partition()
+        offset = message.offset()
+        assert topic is not None and partition is not None and offset is not None
+        event = json.loads(message.value() or b"")
         place = topic, partition
         if place not in self.next:
             return  # Revoked while it was on its way: its next owner gets it.
@@ -119,7 +123,10 @@ def commit(consumer: Consumer, positions: dict[Place, int], *, waits: bool) -> N
     offsets = [TopicPartition(*place, offset) for place, offset in positions.items()]
     if offsets:
         try:
-            consumer.commit(offsets=offsets, asynchronous=not waits)
+            if waits:
+                consumer.commit(offsets=offsets, asynchronous=False)
+            else:
+                consumer.commit(offsets=offsets, asynchronous=True)
         except KafkaException as problem:
             # The next owner begins at the commit before: some events are counted again.
             print(f"not committed: {problem.args[0].str()}", file=sys.stderr)
@@ -176,7 +183,7 @@ def read(consumer: Consumer, counts: Counts, limit: int, is_screen: bool, stop: 
         for message in consumer.consume(500, timeout=0.2):
             error = message.error()
             if error is None:
-                counts.take(message.topic(), message.partition(), message.offset(), message.value())
+                counts.take(message)
             elif error.fatal():
                 raise KafkaException(error)
             elif error.code() != KafkaError._PARTITION_EOF:

@@ -24,7 +24,8 @@ from events import PAGE_VIEWS, SEARCHES, generate
 
 try:
     from confluent_kafka import KafkaError, KafkaException, Message, Producer
-    from confluent_kafka.admin import AdminClient, NewTopic
+    from confluent_kafka.admin import AdminClient
+    from confluent_kafka.cimpl import NewTopic
 except ModuleNotFoundError:
     sys.exit("this example needs a Kafka client: pip install confluent-kafka")
 

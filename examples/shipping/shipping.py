@@ -26,7 +26,8 @@ def main() -> None:
     while True:
         for order in orders.consume(100, timeout=0.2):
             if not order.error():
-                shipment = {"order": json.loads(order.value())["id"], "parcel": str(uuid.uuid4())}
+                order_id = json.loads(order.value() or b"")["id"]
+                shipment = {"order": order_id, "parcel": str(uuid.uuid4())}
                 shipments.produce("shipments", json.dumps(shipment), order.key())
         shipments.poll(0)
 

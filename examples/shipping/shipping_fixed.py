@@ -37,7 +37,8 @@ def main() -> None:
         batch = [order for order in orders.consume(100, timeout=0.2) if not order.error()]
         for order in batch:
             try:
-                shipment = {"order": json.loads(order.value())["id"], "parcel": str(uuid.uuid4())}
+                order_id = json.loads(order.value() or b"")["id"]
+                shipment = {"order": order_id, "parcel": str(uuid.uuid4())}
             except (ValueError, KeyError, TypeError):
                 print(f"skipped the malformed order at offset {order.offset()}", file=sys.stderr)
                 continue

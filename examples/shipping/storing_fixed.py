@@ -45,7 +45,7 @@ def main() -> None:
         rows = []
         for record in batch:
             try:
-                order = json.loads(record.value())
+                order = json.loads(record.value() or b"")
                 rows.append((order["id"], order["item"]))
             except (ValueError, KeyError, TypeError):
                 print(f"skipped the malformed order at offset {record.offset()}", file=sys.stderr)

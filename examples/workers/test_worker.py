@@ -34,7 +34,7 @@ def results(kcluster: Cluster, count: int) -> set[bytes | None]:
 
 
 def test_each_job_gets_its_result_although_workers_die(kcluster: Cluster) -> None:
-    jobs = kcluster.topic("jobs", partitions=1)
+    jobs = kcluster.topic("jobs", num_partitions=1)
     kcluster.topic("results")
     with Admin(kcluster.bootstrap) as admin:
         admin.alter_configs("workers", SETTINGS, kind="group")

@@ -21,7 +21,7 @@ def main() -> None:
     with (
         Producer(servers) as producer,
         # A worker that dies uses up one delivery of each job that it holds, so it holds only one.
-        ShareConsumer(servers, "jobs", group="workers", max_records=1) as consumer,
+        ShareConsumer(servers, "jobs", group_id="workers", max_records=1) as consumer,
     ):
         for job in consumer:  # asking for the next job accepts the last one
             if job.value == b"crash":

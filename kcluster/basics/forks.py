@@ -2,8 +2,8 @@
 
 A forked child has a copy of every object of its parent, and shares the parent's sockets and pipes.
 A copy that kept running would take responses that belong to the parent, or stop its cluster. So
-each such object calls `watch_for_fork`, and its method `after_fork_in_child` is called in the child
-before it is used there.
+each such object calls `watch_for_fork`, and its method `_after_fork_in_child` is called in the
+child before it is used there.
 
 Python calls a hook in each child that it forks. A server in C may fork without calling the hook, as
 uWSGI does by default. So Linux is also asked to fill the byte `HERE[0]` of each child with 0, and
@@ -45,7 +45,7 @@ record costs much less than the system call of `os.getpid`."""
 
 
 class ForkListener(Protocol):
-    def after_fork_in_child(self) -> None:
+    def _after_fork_in_child(self) -> None:
         """Called on the copy in a forked child process.
 
         It must close its descriptors without notifying the peer, and discard its locks, which a
@@ -58,27 +58,27 @@ _after_fork_lock: Final = threading.Lock()
 
 
 def watch_for_fork(listener: ForkListener) -> None:
-    """Call `object.after_fork_in_child` in each child process that is forked from now on."""
+    """Call `object._after_fork_in_child` in each child process that is forked from now on."""
     _watched.add(listener)
 
 
 def notify_if_forked() -> None:
-    """If this process was just forked, call `after_fork_in_child` on all watched objects."""
+    """If this process was just forked, call `_after_fork_in_child` on all watched objects."""
     if HERE[0]:
         return
     with _after_fork_lock:
         if not HERE[0]:
             for watched in list(_watched):
-                watched.after_fork_in_child()
+                watched._after_fork_in_child()
             HERE[0] = 1
 
 
-def _after_fork_in_child() -> None:
+def _on_fork() -> None:
     HERE[0] = 0
     notify_if_forked()
 
 
-os.register_at_fork(after_in_child=_after_fork_in_child)
+os.register_at_fork(after_in_child=_on_fork)
 
 
 def used_after_fork_error(instance: Any) -> UsageError:
@@ -104,10 +104,10 @@ class ProcessBound:
 
     _was_forked = False
 
-    def after_fork_in_child(self) -> None:
+    def _after_fork_in_child(self) -> None:
         """Mark this object as a copy in a forked child process.
 
-        See `ForkListener.after_fork_in_child`."""
+        See `ForkListener._after_fork_in_child`."""
         self._was_forked = True
 
     @property

@@ -6,12 +6,12 @@ name.
     with Producer("localhost:19092") as producer:
         producer.send("orders", b"...", key=b"user-7")
 
-    with Consumer("localhost:19092", "orders", group="billing") as consumer:
+    with Consumer("localhost:19092", "orders", group_id="billing") as consumer:
         for record in consumer:
             ...
 
     with Admin(cluster="dev") as admin:
-        admin.create_topic("orders", partitions=6)
+        admin.create_topic("orders", num_partitions=6)
 
 AsyncProducer, AsyncConsumer and AsyncAdmin have the same methods, as coroutines. The guide is
 docs/guides/python-client.md. The files:
@@ -23,6 +23,8 @@ docs/guides/python-client.md. The files:
     consumer_machines                         the state machines of one consumer
     transactions                              the transactions of both kinds of producers
     argument_checks                           validates and converts the arguments of public methods
+    number_checks                             checks the ranges of times and counts
+    notes                                     logs what a default has hidden or dropped
     position_parser, trimming                 parses positions; deletes old records
     offset_reset                              computes the offsets to which a group is reset
     read_only                                 refuses requests that would change a read-only cluster
@@ -89,13 +91,13 @@ if TYPE_CHECKING:
     from kcluster.client_core.results import NewTopic as NewTopic
     from kcluster.client_core.results import Offset as Offset
     from kcluster.client_core.results import OpenTransaction as OpenTransaction
-    from kcluster.client_core.results import Partition as Partition
+    from kcluster.client_core.results import PartitionDescription as PartitionDescription
     from kcluster.client_core.results import PartitionReassignment as PartitionReassignment
     from kcluster.client_core.results import ReplicaInfo as ReplicaInfo
     from kcluster.client_core.results import ScramCredentialInfo as ScramCredentialInfo
     from kcluster.client_core.results import Subtopology as Subtopology
     from kcluster.client_core.results import Tasks as Tasks
-    from kcluster.client_core.results import Topic as Topic
+    from kcluster.client_core.results import TopicDescription as TopicDescription
     from kcluster.client_core.results import TransactionDescription as TransactionDescription
     from kcluster.client_core.results import TransactionListing as TransactionListing
     from kcluster.client_core.security_operations import AclOperation as AclOperation
@@ -148,9 +150,9 @@ _NAMES: Final = {
     "client_core.producer_settings": "ProducerSettings",
     "client_core.results": (
         "Broker ClientQuota ClusterDescription Config ConfigSynonym CreatedTopic Election Group"
-        " GroupListing GroupMember GroupOffset LogDir NewTopic Offset OpenTransaction Partition"
-        " PartitionReassignment ReplicaInfo ScramCredentialInfo Subtopology Tasks Topic"
-        " TransactionDescription TransactionListing"
+        " GroupListing GroupMember GroupOffset LogDir NewTopic Offset OpenTransaction"
+        " PartitionDescription PartitionReassignment ReplicaInfo ScramCredentialInfo Subtopology"
+        " Tasks TopicDescription TransactionDescription TransactionListing"
     ),
     "client_core.share_consumer": "ShareSettings",
     "client_core.share_records": "AcknowledgeResult AcquiredRecord AcknowledgeOutcome",
@@ -170,17 +172,17 @@ _MODULES: Final = {name: f"kcluster.{at}" for at, names in _NAMES.items() for na
 """The module of each public name. A module is imported when one of its names is first used, so that
 a command that only needs `Admin` starts without loading the producer."""
 
-if not TYPE_CHECKING:  # Type checkers understand only a list that is written out.
+# Type checkers would accept any name if they saw `__getattr__`.
+if not TYPE_CHECKING:
     __all__ = list(_MODULES | NEW_CLASS_NAMES)
 
-
-def __getattr__(name: str) -> Any:
-    name = NEW_CLASS_NAMES.get(name, name)
-    if name not in _MODULES:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    value = getattr(importlib.import_module(_MODULES[name]), name)
-    globals()[name] = value
-    return value
+    def __getattr__(name: str) -> Any:
+        name = NEW_CLASS_NAMES.get(name, name)
+        if name not in _MODULES:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        value = getattr(importlib.import_module(_MODULES[name]), name)
+        globals()[name] = value
+        return value
 
 
 def __dir__() -> list[str]:

@@ -32,6 +32,8 @@ class AdminBase(ClientRunner):
         cluster: str | None = None,
         user: str | None = None,
         security: ClientSecurity | str | None = None,
+        client_id: str | None = None,
+        timeout: float | None = None,
         timeout_ms: int = OPERATION_MS,
         timeouts: Timeouts | None = None,
         **old_names: Unpack[OldArgumentNames],
@@ -40,11 +42,15 @@ class AdminBase(ClientRunner):
         local cluster with the name `cluster`; there, `user` can be one of its users. `security` has
         the settings for TLS and authentication at any other cluster, or names a properties file.
 
-        A call without a result after `timeout_ms` raises ApiError. `Timeouts.quota_ms` allows
-        more time for a cluster that throttles changes of topics."""
+        A call without a result after `timeout` seconds, or after `timeout_ms`, raises ApiError.
+        `Timeouts.quota_ms` allows more time for a cluster that throttles changes of topics."""
         self.timeout_ms = timeout_ms
         target = ConnectionTarget(bootstrap_servers, cluster, security, user, self._is_read_only)
-        super().__init__(target, lambda brokers: AdminCore(BrokerExchange(brokers, timeouts)))
+
+        def make_state_machine(brokers: list[int]) -> AdminCore:
+            return AdminCore(BrokerExchange(brokers, timeouts))
+
+        super().__init__(target, make_state_machine, client_id)
 
     @defers_interrupts
     def close(self) -> None:

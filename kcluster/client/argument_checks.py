@@ -5,31 +5,46 @@
 
 The expected types are read from the method's annotations at its first call. A value whose meaning
 is clear is converted: text to bytes (UTF-8), one name to a list of one, a tuple to a
-TopicPartition. Any other value raises ArgumentError, which names the argument, instead of failing
-later in the encoder.
+TopicPartition, and an object that kcluster has returned to the name of its topic, partition, group
+or broker. Any other value raises ArgumentError, which names the argument, instead of failing later
+in the encoder. The method itself checks the words of a `Literal`.
+
+A method that has both `timeout` and `timeout_ms` gets either of them as `timeout_ms`.
 """
 
 from __future__ import annotations
 
 import collections.abc
+import contextlib
 import enum
 import functools
 import inspect
+import json
 import math
 import operator
 import types
 import typing
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar, Union, get_args, get_origin, get_type_hints
-
-from msgspec.structs import asdict
+from typing import (
+    Any,
+    Final,
+    Literal,
+    NamedTuple,
+    TypeVar,
+    Union,
+    get_args,
+    get_origin,
+    get_type_hints,
+)
 
 from kcluster.basics.partitions import TopicPartition
+from kcluster.client.number_checks import seconds_to_ms
+from kcluster.client_core import argument_types
 from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.client_core.results import NewTopic
 from kcluster.errors import ArgumentError
-from kcluster.old_names.renamed import rename_old_arguments
+from kcluster.old_names.renamed import NEW_NAMES, rename_old_arguments
 from kcluster.wire import acl
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -39,6 +54,10 @@ INT64_MAX: Final = 2**63 - 1
 
 class _WrongType(Exception):
     """The value is not accepted, and cannot be converted."""
+
+
+class _NotJson(Exception):
+    """A dict or a list has a value that JSON cannot express."""
 
 
 class _TypeConverter(NamedTuple):
@@ -84,6 +103,17 @@ def _to_bytes(value: Any) -> bytes:
     return bytes(_require_instance(bytes | bytearray | memoryview, value))
 
 
+def _to_key_or_value(value: Any) -> bytes:
+    if type(value) is str or not isinstance(value, Mapping | list):
+        return _to_bytes(value)
+    document = value if isinstance(value, list) else dict(value)
+    try:
+        text = json.dumps(document, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+        return text.encode()
+    except (TypeError, ValueError, RecursionError) as error:
+        raise _NotJson(error) from None
+
+
 def _to_config_value(value: Any) -> str:
     """Convert a string, a number or a bool to a config value. A bool becomes `true` or `false`."""
     if isinstance(value, bool):
@@ -93,10 +123,43 @@ def _to_config_value(value: Any) -> str:
     raise _WrongType
 
 
-def _to_partition(value: Any) -> TopicPartition:
-    if isinstance(value, tuple) and [type(part) for part in value] == [str, int]:
-        return TopicPartition(*value)
-    raise _WrongType
+def _to_partition(value: Any) -> Any:
+    if not isinstance(value, tuple | list):
+        return _read_property("_topic_partition", TopicPartition, value)
+    if len(value) != 2:
+        raise _WrongType
+    topic, number = value
+    if not isinstance(topic, str):
+        topic = _read_property("_topic_name", str, topic)
+    return TopicPartition(topic, _to_int(number))
+
+
+def _read_property(name: str, expected: type, value: Any) -> Any:
+    """Return the property by which an object names its topic, partition, group or broker."""
+    return _require_instance(expected, getattr(value, name, None))
+
+
+def _to_resource(value: Any) -> Any:
+    """Check an owner of configs, and keep the object: its class has to fit the argument `kind`."""
+    if any(hasattr(value, name) for name in ("_topic_name", "_broker_id", "_group_id")):
+        return value
+    return _require_instance(str | int, value)
+
+
+def _to_headers(value: Any) -> list[tuple[str, bytes | None]]:
+    """Convert the headers of a record, given as one pair, a list of pairs, or a dict."""
+    if isinstance(value, Mapping):
+        value = value.items()
+    elif isinstance(value, str | bytes):
+        raise _WrongType
+    elif isinstance(value, tuple) and value and isinstance(value[0], str):
+        value = [value]
+    headers = []
+    for pair in _require_instance(Iterable, value):
+        if len(_require_instance(tuple | list, pair)) != 2:
+            raise _WrongType
+        headers.append((_require_instance(str, pair[0]), _HEADER_VALUE.coerce(pair[1])))
+    return headers
 
 
 def _to_offset_spec(value: Any) -> Any:
@@ -115,11 +178,35 @@ def _to_enum(codes: type[enum.IntEnum], value: Any) -> Any:
     raise _WrongType
 
 
-_SIMPLE: Final = {
+_PARTITION: Final = _TypeConverter("a partition", _to_partition)
+_HEADER_VALUE: Final = _TypeConverter(
+    "bytes, str or None", _to_bytes, frozenset({bytes, types.NoneType})
+)
+
+_SIMPLE: Final[dict[Any, _TypeConverter]] = {
     int: _TypeConverter("int", _to_int, frozenset({int})),
     float: _TypeConverter("a number", _to_float, frozenset({int})),
     bytes: _TypeConverter("bytes or str", _to_bytes, frozenset({bytes})),
-    TopicPartition: _TypeConverter("TopicPartition", _to_partition, frozenset({TopicPartition})),
+    TopicPartition: _PARTITION,
+    tuple[str, int]: _PARTITION,
+    argument_types.PartitionObject: _PARTITION,
+    argument_types.TopicObject: _TypeConverter(
+        "a topic", partial(_read_property, "_topic_name", str)
+    ),
+    argument_types.GroupObject: _TypeConverter(
+        "a group", partial(_read_property, "_group_id", str)
+    ),
+    argument_types.BrokerObject: _TypeConverter(
+        "a broker", partial(_read_property, "_broker_id", int)
+    ),
+    argument_types.ResourceName: _TypeConverter("str, a topic, a broker or a group", _to_resource),
+    argument_types.KeyOrValue: _TypeConverter(
+        "bytes, str, a dict, a list or None", _to_key_or_value, _HEADER_VALUE.plain
+    ),
+    argument_types.Headers: _TypeConverter(
+        f"a list of a pair (str, {_HEADER_VALUE.words}), or a dict", _to_headers
+    ),
+    str | float | bool: _TypeConverter("str", _to_config_value, frozenset({str})),
     OffsetSpec: _TypeConverter(
         'OffsetSpec, "start", "end" or an offset', _to_offset_spec, frozenset({OffsetSpec})
     ),
@@ -128,6 +215,8 @@ _SIMPLE: Final = {
     acl.Operation: _TypeConverter("AclOperation", partial(_to_enum, acl.Operation)),
     acl.Permission: _TypeConverter("AclPermissionType", partial(_to_enum, acl.Permission)),
 }
+
+_LISTS: Final = (list, collections.abc.Sequence, collections.abc.Iterable)
 
 _NAMES: Final = {types.NoneType: "None", collections.abc.Callable: "a function"}
 """How error messages name these types. Other types are shown by their class name."""
@@ -145,13 +234,6 @@ def _convert_union(converters: list[_TypeConverter], value: Any) -> Any:
     raise _WrongType
 
 
-def _convert_tuple(items: list[_TypeConverter], value: Any) -> tuple[Any, ...]:
-    """Convert a tuple, such as a header, with one converter for each position."""
-    if not isinstance(value, tuple | list) or len(value) != len(items):
-        raise _WrongType
-    return tuple([item.coerce(part) for item, part in zip(items, value, strict=True)])
-
-
 def _convert_mapping(
     key: _TypeConverter, item_converter: _TypeConverter, value: Any
 ) -> dict[Any, Any]:
@@ -159,31 +241,21 @@ def _convert_mapping(
     return {key.coerce(name): item_converter.coerce(entry) for name, entry in pairs}
 
 
-def _convert_iterable(
-    item_converter: _TypeConverter, kept_types: tuple[type, ...], value: Any
-) -> Any:
-    """Convert each item of an iterable. A single value is treated as a list of one. An iterable
-    whose type is not in `kept_types` becomes a list."""
+def _convert_iterable(item_converter: _TypeConverter, value: Any) -> list[Any]:
+    """Convert an iterable to a list of converted items. A single value becomes a list of one."""
     if type(value) in item_converter.plain:
         return [value]
-    if isinstance(value, str | bytes | Mapping) or not isinstance(value, Iterable):
+    # A dict with names as keys is more likely a dict of settings than a list of names.
+    has_names = isinstance(value, Mapping) and any(isinstance(key, str) for key in value)
+    if has_names or isinstance(value, str | bytes) or not isinstance(value, Iterable):
         return [item_converter.convert(value)]
-    if type(value) not in kept_types:
-        value = list(value)
-    if set(map(type, value)) <= item_converter.plain:
-        return value
     if isinstance(value, tuple):
-        try:
-            return [item_converter.convert(value)]  # a partition, written as a tuple
-        except _WrongType:
-            pass
-    return [item_converter.coerce(entry) for entry in value]
-
-
-def _convert_headers(item_converter: _TypeConverter, value: Any) -> Any:
-    """Convert record headers, given as a list of pairs or as a dict."""
-    pairs = value.items() if isinstance(value, Mapping) else value
-    return _convert_iterable(item_converter, (list, tuple), pairs)
+        with contextlib.suppress(_WrongType):  # The tuple may be one partition.
+            return [item_converter.convert(value)]
+    items = list(value)
+    if set(map(type, items)) <= item_converter.plain:
+        return items
+    return [item_converter.coerce(entry) for entry in items]
 
 
 def _convert_nested_list(item_converter: _TypeConverter, value: Any) -> list[Any]:
@@ -196,7 +268,24 @@ def _convert_nested_list(item_converter: _TypeConverter, value: Any) -> list[Any
 def _convert_struct(struct: type, fields: ArgumentChecker, value: Any) -> Any:
     """Check and convert the fields of a struct, because its constructor does not. Raises
     ArgumentError for a wrong field."""
-    return struct(**fields.convert_all((), asdict(_require_instance(struct, value)))[1])
+    _require_instance(struct, value)
+    values = {name: getattr(value, name) for name in struct.__annotations__}
+    return struct(**fields.convert_all((), values)[1])
+
+
+def _union_members(hint: Any) -> list[Any]:
+    """Return the types of a union, without those that the converter of another one accepts."""
+    members = list(get_args(hint))
+    covered: list[Any] = []
+    for member in members:
+        if member is bytes:
+            covered += [str]
+        elif member is OffsetSpec:
+            covered += get_args(argument_types.Position)[1:]
+        elif get_origin(member) is collections.abc.Iterable:
+            [item] = get_args(member)
+            covered += get_args(item) or [item]
+    return [member for member in members if member not in covered]
 
 
 def _converter_for(hint: Any) -> _TypeConverter:
@@ -207,38 +296,32 @@ def _converter_for(hint: Any) -> _TypeConverter:
     if hint in (NewTopic, acl.Acl, acl.AclFilter):
         fields = ArgumentChecker(hint, hint.__name__, has_self=False)
         return _TypeConverter(hint.__name__, partial(_convert_struct, hint, fields))
+    if origin is Literal:
+        return _converter_for(functools.reduce(operator.or_, map(type, args)))
     if origin in (Union, types.UnionType):
-        # For `bytes | str`, leave out `str`: `_to_bytes` encodes strings.
-        kinds = [_converter_for(arg) for arg in args if arg is not str or bytes not in args]
+        kinds = list(dict.fromkeys(map(_converter_for, _union_members(hint))))
+        if len(kinds) == 1:
+            return kinds[0]
         plain = frozenset[type]().union(*(kind.plain for kind in kinds))
         # Lists and dicts come last, or "or None" would seem to be about their items.
         *others, last = sorted((kind.words for kind in kinds), key=lambda words: " of " in words)
         return _TypeConverter(
             f"{', '.join(others)} or {last}", partial(_convert_union, kinds), plain
         )
-    if origin is tuple:
-        items = [_converter_for(arg) for arg in args]
-        words = f"a pair ({', '.join(item.words for item in items)})"
-        return _TypeConverter(words, partial(_convert_tuple, items))
+    if origin is argument_types.ByPartition:
+        return _converter_for(types.GenericAlias(Mapping, (TopicPartition, *args)))
     if origin is collections.abc.Mapping:
         key, value = [_converter_for(arg) for arg in args]
         if args[1] is str:
             value = value._replace(convert=_to_config_value)
         words = f"a dict of {key.words} to {value.words}"
         return _TypeConverter(words, partial(_convert_mapping, key, value))
-    if origin in (list, collections.abc.Sequence, collections.abc.Iterable):
+    if origin in _LISTS:
         item = _converter_for(args[0])
-        if get_origin(args[0]) is tuple:
-            return _TypeConverter(
-                f"a list of {item.words}, or a dict", partial(_convert_headers, item)
-            )
-        if get_origin(args[0]) is list:
+        if get_origin(args[0]) in _LISTS:
             words = f"a list in which each item is {item.words}"
             return _TypeConverter(words, partial(_convert_nested_list, item))
-        accepted_types = (list,) if origin is list else (list, tuple, set, frozenset)
-        return _TypeConverter(
-            f"a list of {item.words}", partial(_convert_iterable, item, accepted_types)
-        )
+        return _TypeConverter(f"a list of {item.words}", partial(_convert_iterable, item))
     expected = origin or hint
     if hint is Any or isinstance(hint, TypeVar):
         expected = object
@@ -267,6 +350,7 @@ class ArgumentChecker:
         """Names of the parameters that can be given by position."""
         self._rest = ""
         """The name of the parameter that takes any number of values (`*names`), or ""."""
+        self._old_names: frozenset[str] = frozenset()
 
     def convert_all(
         self, args: tuple[Any, ...], kwargs: dict[str, Any]
@@ -276,7 +360,7 @@ class ArgumentChecker:
             self._read_signature()
         if kwargs and not kwargs.keys() <= self._kinds.keys():
             kwargs = rename_old_arguments(
-                self.name, kwargs, self._kinds, self._positional[: len(args)]
+                self.name, kwargs, self._old_names, self._positional[: len(args)]
             )
         count = len(self._positional)
         if len(args) > count and not self._rest:
@@ -294,7 +378,20 @@ class ArgumentChecker:
                 )
             converted += values
         keywords = {name: self._convert_argument(name, value) for name, value in kwargs.items()}
+        if "timeout" in keywords and "timeout_ms" in self._kinds:
+            self._move_timeout(converted, keywords)
         return converted, keywords
+
+    def _move_timeout(self, args: tuple[Any, ...], keywords: dict[str, Any]) -> None:
+        """Replace the keyword `timeout` with `timeout_ms`. Raises ArgumentError if they differ."""
+        timeout_ms = seconds_to_ms("timeout", keywords.pop("timeout"))
+        if timeout_ms is None:
+            return
+        by_position = dict(zip(self._positional, args, strict=False))
+        if "timeout_ms" not in by_position:
+            keywords.setdefault("timeout_ms", timeout_ms)
+        if (by_position | keywords)["timeout_ms"] != timeout_ms:
+            raise ArgumentError(f"{self.name} got different times as timeout and as timeout_ms")
 
     def _convert_argument(self, name: str, value: Any) -> Any:
         """Convert the value of the parameter `name`. Raises ArgumentError."""
@@ -308,6 +405,9 @@ class ArgumentChecker:
             return kind.convert(value)
         except UnicodeEncodeError as error:
             what = f"{self.name}: {name} cannot be encoded as UTF-8"
+            raise ArgumentError(what, str(error)) from None
+        except _NotJson as error:
+            what = f"{self.name}: {name} cannot be written as JSON"
             raise ArgumentError(what, str(error)) from None
         except _WrongType:
             text = _describe_value(value)
@@ -333,24 +433,29 @@ class ArgumentChecker:
         the attributes are only set at the end, and all threads set the same values."""
         kinds: dict[str, _TypeConverter] = {}
         positional: list[str] = []
+        old_names: set[str] = set()
         hints = get_type_hints(self._function)
         parameters = list(inspect.signature(self._function).parameters.values())
         for parameter in parameters[self._has_self :]:
             hint = hints.get(parameter.name, Any)
             if parameter.kind is parameter.VAR_KEYWORD:
-                # Old argument names are replaced before the check.
-                if parameter.name != "old_names":
-                    [options] = get_args(hint)  # `**options: Unpack[SomeTypedDict]`
-                    for name, option in get_type_hints(options).items():
+                [options] = get_args(hint)  # `**options: Unpack[SomeTypedDict]`
+                option_hints = get_type_hints(options)
+                for name, option in option_hints.items():
+                    if NEW_NAMES.get(name) in kinds | option_hints:
+                        old_names.add(name)
+                    else:
                         kinds[name] = _converter_for(option)
                 continue
             if parameter.kind is parameter.VAR_POSITIONAL:
                 self._rest = parameter.name
-                hint = types.GenericAlias(Iterable, (hint,))
+                if not any(get_origin(member) in _LISTS for member in get_args(hint)):
+                    hint = types.GenericAlias(Iterable, (hint,))
             elif parameter.kind is not parameter.KEYWORD_ONLY:
                 positional.append(parameter.name)
             kinds[parameter.name] = _converter_for(hint)
         self._positional = positional
+        self._old_names = frozenset(old_names)
         self._kinds = kinds
 
 

@@ -1,6 +1,6 @@
 """AsyncShareConsumer: the member of a share group for programs that use asyncio.
 
-    async with AsyncShareConsumer("localhost:19092", "jobs", group="workers") as consumer:
+    async with AsyncShareConsumer("localhost:19092", "jobs", group_id="workers") as consumer:
         async for record in consumer:
             ...
 

@@ -3,7 +3,7 @@
     async with AsyncProducer("localhost:19092") as producer:
         await producer.send("page-views", b"...", key=b"user-7")
 
-    async with AsyncConsumer("localhost:19092", "page-views", group="counts") as consumer:
+    async with AsyncConsumer("localhost:19092", "page-views", group_id="counts") as consumer:
         async for record in consumer:
             ...
 
@@ -17,32 +17,42 @@ A client of a cluster given by name asks its supervisor for the brokers. That bl
 usually for less than a millisecond: in the constructor, and when a broker does not respond.
 """
 
+# `send` converts its arguments in place, which mypy cannot follow.
+# mypy: disable-error-code="arg-type"
+
 from __future__ import annotations
 
 import time
-from collections.abc import AsyncIterator, Callable, Sequence
-from typing import Any, TypeVar
+from collections.abc import AsyncIterator, Callable
+from typing import Any, TypeVar, cast
 
-from kcluster.client.consumer_base import LOOP_RECORDS
+from kcluster.client.consumer_base import LOOP_RECORDS, POLL_MS
 from kcluster.client.generated.async_admin import AsyncAdminMethods
 from kcluster.client.generated.async_consumer import AsyncConsumerMethods
 from kcluster.client.generated.async_producer import AsyncProducerMethods
-from kcluster.client.producer_base import SEND, check_partition_and_timestamp
+from kcluster.client.producer_base import check_partition_and_timestamp, convert_record
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import (
     HELD,
     checked_and_shielded,
+    defers_interrupts,
     end_interrupt_deferral,
     mark_interrupt_shielded,
 )
 from kcluster.client.transactions import AsyncTransaction, init_transactions, send_offsets
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import ANY, Operation
+from kcluster.client_core.argument_types import (
+    BrokerLike,
+    Headers,
+    KeyOrValue,
+    PartitionLike,
+    TopicLike,
+)
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.client_core.producer import Delivery
 from kcluster.old_names.renamed import OldAdminAliases, OldConsumerAliases
 from kcluster.wire.codec.message import Message
-from kcluster.wire.records.batches import Header
 
 T = TypeVar("T")
 
@@ -66,6 +76,14 @@ class AsyncProducer(AsyncProducerMethods):
         finally:
             self.close()
 
+    @defers_interrupts
+    def close(self) -> None:
+        """Close the connections. Records that are not acknowledged are dropped, and the logger
+        `kcluster` says how many. Call `await flush()` first to deliver them."""
+        self._close_and_note_drops(
+            "call `await flush()` first, or end an `async with` block normally"
+        )
+
     def transaction(self) -> AsyncTransaction:
         """A transaction, to be used with `async with`. See `Producer.transaction`."""
         return AsyncTransaction(self, self._run)
@@ -80,21 +98,21 @@ class AsyncProducer(AsyncProducerMethods):
     @mark_interrupt_shielded
     async def send(
         self,
-        topic: str,
-        value: bytes | str | None,
-        key: bytes | str | None = None,
-        headers: Sequence[Header] = (),
+        topic: TopicLike,
+        value: KeyOrValue,
+        key: KeyOrValue = None,
+        headers: Headers = (),
         *,
-        partition: int | None = None,
+        partition: int | PartitionLike | None = None,
         timestamp_ms: int | None = None,
         on_delivery: Callable[[Delivery], None] | None = None,
     ) -> Delivery:
         """Add a record to the buffer, as `Producer.send` does. Waits only when the buffer is full.
 
         `await producer.wait(delivery)` waits until the record is acknowledged."""
-        topic, value, key, headers, partition, timestamp_ms, on_delivery = SEND.convert_all(
-            (topic, value, key, headers, partition, timestamp_ms, on_delivery), {}
-        )[0]
+        topic, value, key, headers, partition, timestamp_ms, on_delivery = convert_record(
+            topic, value, key, headers, partition, timestamp_ms, on_delivery
+        )
         check_partition_and_timestamp(partition, timestamp_ms)
         core = self._core
         while core.is_full:
@@ -103,8 +121,8 @@ class AsyncProducer(AsyncProducerMethods):
             raise self._failure
         delivery = core.send(
             topic,
-            value,  # type: ignore[arg-type]  # bytes by now
-            key,  # type: ignore[arg-type]
+            value,
+            key,
             headers,
             partition=partition,
             timestamp_ms=time.time_ns() // 1_000_000 if timestamp_ms is None else timestamp_ms,
@@ -140,7 +158,7 @@ class AsyncConsumer(AsyncConsumerMethods, OldConsumerAliases):
     async def __aiter__(self) -> AsyncIterator[ConsumerRecord]:
         """Yields records, and never ends. See `Consumer.__iter__`."""
         while True:
-            self._looped = await self.poll(limit=LOOP_RECORDS)
+            self._looped = await self.poll(POLL_MS, LOOP_RECORDS)
             self._rest = iter(self._looped)
             for consumed in self._rest:
                 yield consumed
@@ -149,7 +167,7 @@ class AsyncConsumer(AsyncConsumerMethods, OldConsumerAliases):
         """Yields the records that existed when the partitions were assigned, then ends."""
         self._put_back_unread_records()
         while not self.is_at_end:
-            self._looped = await self.poll(limit=LOOP_RECORDS, stops_at_end=True)
+            self._looped = await self.poll(POLL_MS, LOOP_RECORDS, stops_at_end=True)
             self._rest = iter(self._looped)
             for consumed in self._rest:
                 yield consumed
@@ -173,18 +191,17 @@ class AsyncAdmin(AsyncAdminMethods, OldAdminAliases):
         self.close()
 
     @checked_and_shielded
-    async def do(self, operation: Operation[T], timeout_ms: int | None = None) -> T:
-        """Run an operation of your own: a generator like those in `client_core/operations.py`."""
+    async def _do(self, operation: Operation[T], timeout_ms: int | None = None) -> T:
+        """Run an operation: a generator like those in `client_core/operations.py`."""
         return await self._run(self._run_operation(operation, timeout_ms))
 
     @checked_and_shielded
     async def ask(
-        self, request: Message, broker: int | None = None, version: int | None = None
+        self, request: Message, broker: BrokerLike | None = None, version: int | None = None
     ) -> Any:
         """Send a request of Kafka's protocol, and return the response. `broker`: None for any."""
-        return await self.do(
-            ops.send_until_response(ANY if broker is None else broker, request, version)
-        )
+        broker_id = ANY if broker is None else cast("int", broker)
+        return await self._do(ops.send_until_response(broker_id, request, version))
 
     async def broker_ids(self) -> list[int]:
         """The ids of the brokers that are running."""

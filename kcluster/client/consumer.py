@@ -1,6 +1,6 @@
 """Consumer: reads records of topics, alone or as a member of a consumer group.
 
-    with Consumer("localhost:19092", "page-views", group="counts") as consumer:
+    with Consumer("localhost:19092", "page-views", group_id="counts") as consumer:
         for record in consumer:
             ...
 
@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from kcluster.client.consumer_base import LOOP_RECORDS
+from kcluster.client.consumer_base import LOOP_RECORDS, POLL_MS
 from kcluster.client.consumer_base import Callback as Callback  # noqa: PLC0414 - its old path
 from kcluster.client.generated.consumer import ConsumerMethods
 from kcluster.client.runners.driver import Transport
@@ -29,8 +29,8 @@ from kcluster.old_names.renamed import OldConsumerAliases
 class Consumer(ConsumerMethods, OldConsumerAliases):
     """Reads records of topics.
 
-    With `topics`, it reads all their partitions. With `topics` and a `group`, it is a member of
-    that consumer group and reads the partitions that the group assigns. Without `topics`, call
+    With `topics`, it reads all their partitions. With `topics` and a `group_id`, it is a member
+    of that consumer group and reads the partitions that the group assigns. Without `topics`, call
     `assign` to choose partitions.
 
     docs/reference/clients.md compares the defaults with Java's. These things differ, too:
@@ -71,7 +71,7 @@ class Consumer(ConsumerMethods, OldConsumerAliases):
         self._put_back_unread_records()
         while not (stops_at_end and self.is_at_end):
             # The list is stored first, because KeyboardInterrupt can be raised after `iter`.
-            self._rest = self._looped = self.poll(limit=LOOP_RECORDS, stops_at_end=stops_at_end)
+            self._rest = self._looped = self.poll(POLL_MS, LOOP_RECORDS, stops_at_end=stops_at_end)
             self._rest = iter(self._rest)
             yield from self._rest
 

@@ -10,16 +10,20 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from typing import Any, Final, TypeVar, Unpack
+from typing import Any, Final, TypeVar, Unpack, cast
 
 from kcluster.basics import clock
-from kcluster.basics.partitions import TopicPartition
+from kcluster.basics.partitions import TopicPartition, partitions_by_topic
 from kcluster.client.argument_checks import checks_arguments
 from kcluster.client.consumer_machines import (
     ConsumerStateMachines,
+    GroupProtocol,
+    OffsetReset,
     normalize_subscription,
     with_group_protocol,
+    with_offset_reset,
 )
+from kcluster.client.number_checks import SECONDS_MAX
 from kcluster.client.runners.interrupts import (
     checked_and_shielded,
     defers_interrupts,
@@ -30,7 +34,17 @@ from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import BootstrapServers, ConnectionTarget
 from kcluster.client_core import group_operations, operations
 from kcluster.client_core.admin import OPERATION_MS, Operation
-from kcluster.client_core.classic_membership import CLASSIC, MembershipSettings
+from kcluster.client_core.argument_types import (
+    GroupLike,
+    IsolationLevel,
+    PartitionLike,
+    Partitions,
+    Position,
+    TopicLike,
+    Topics,
+    partition_number,
+)
+from kcluster.client_core.classic_membership import MembershipSettings
 from kcluster.client_core.consumer import ConsumerSettings, OffsetSpec
 from kcluster.client_core.consumer_settings import with_isolation_level
 from kcluster.client_core.consumer_types import ConsumerRecord, ReadProgress
@@ -41,8 +55,8 @@ from kcluster.client_core.group_consumer import (
     PartitionsRevoked,
 )
 from kcluster.client_core.pending_requests import Timeouts
-from kcluster.errors import ApiError, ErrorCode, InvalidInput, TransactionAborted
-from kcluster.old_names.renamed import OldArgumentNames
+from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput, TransactionAborted
+from kcluster.old_names.renamed import OldConsumerArgumentNames
 from kcluster.wire.records.batches import BatchHeader, Record
 from kcluster.wire.records.search import RecordSearch
 
@@ -50,6 +64,9 @@ BEGINNING: Final = OffsetSpec()
 
 COMMIT_S: Final = 30.0
 """Default timeout of `commit`."""
+
+POLL_MS: Final = 500
+"""Default timeout of `poll`."""
 
 LOOP_RECORDS: Final = 500
 """How many records a loop over a consumer takes at a time."""
@@ -76,24 +93,26 @@ class ConsumerBase(ClientRunner):
     def __init__(
         self,
         bootstrap_servers: BootstrapServers | None = None,
-        topics: str | re.Pattern[str] | Iterable[str] = (),
+        topics: Topics | re.Pattern[str] = (),
         settings: ConsumerSettings | None = None,
         *,
         cluster: str | None = None,
         user: str | None = None,
         security: ClientSecurity | str | None = None,
-        group: str | None = None,
-        start: OffsetSpec = BEGINNING,
-        auto_commit: bool = True,
+        client_id: str | None = None,
+        group_id: GroupLike | None = None,
+        auto_offset_reset: OffsetReset | None = None,
+        start: Position | None = None,
+        enable_auto_commit: bool = True,
         commit_ms: int = 1_000,
         on_assigned: Callback | None = None,
         on_revoked: Callback | None = None,
         on_lost: Callback | None = None,
-        group_protocol: str = CLASSIC,
-        isolation_level: str = "read_uncommitted",
+        group_protocol: GroupProtocol = "classic",
+        isolation_level: IsolationLevel = "read_uncommitted",
         membership: MembershipSettings | None = None,
         timeouts: Timeouts | None = None,
-        **old_names: Unpack[OldArgumentNames],
+        **old_names: Unpack[OldConsumerArgumentNames],
     ) -> None:
         """Connect to the Kafka cluster at `bootstrap_servers` ("host:port,host:port"), or to the
         local cluster with the name `cluster`; there, `user` can be one of its users. `security` has
@@ -103,11 +122,13 @@ class ConsumerBase(ClientRunner):
         name. Matching topics that are created later are found within seconds, and read from their
         start.
 
-        `start`: where to begin. A group member begins there only in partitions for which its group
-        has no committed offset.
+        `auto_offset_reset`: where to read a partition for which the group has no committed offset,
+        or whose log lacks that offset. By default, the consumer begins at the start of the log, and
+        replaces a missing offset with the nearest one. `start` can name any position at which to
+        begin without a committed offset.
 
-        `auto_commit`: each `poll` marks the records of the previous `poll` as processed. Without
-        `auto_commit`, call `done` or `commit`. Offsets of processed records are committed every
+        `enable_auto_commit`: each `poll` marks the records of the previous `poll` as processed.
+        Without it, call `done` or `commit`. Offsets of processed records are committed every
         `commit_ms`.
 
         `on_assigned` is called with new partitions. `on_revoked` is called before partitions are
@@ -120,36 +141,42 @@ class ConsumerBase(ClientRunner):
 
         `isolation_level="read_committed"` returns no records of aborted or open transactions."""
         names = normalize_subscription(topics)
+        position, settings = with_offset_reset(
+            auto_offset_reset, cast("OffsetSpec | None", start), settings
+        )
 
         def make_state_machine(brokers: list[int]) -> ConsumerStateMachines:
             return ConsumerStateMachines(
                 brokers=brokers,
                 topics=names,
-                group=group,
-                start=start,
+                group=cast("str | None", group_id),
+                start=position,
                 settings=with_isolation_level(settings, isolation_level),
                 membership=with_group_protocol(group_protocol, membership),
                 timeouts=timeouts,
                 commit_ms=commit_ms,
             )
 
-        super().__init__(
-            ConnectionTarget(bootstrap_servers, cluster, security, user), make_state_machine
-        )
+        target = ConnectionTarget(bootstrap_servers, cluster, security, user)
+        super().__init__(target, make_state_machine, client_id)
+        self._subscription = names
         self._on_assigned = on_assigned
         self._on_revoked = on_revoked
         self._on_lost = on_lost
-        self._auto_commit = auto_commit
+        self._auto_commit = enable_auto_commit
         self._events: list[PartitionsAssigned | PartitionsRevoked] = []
         if self._core.group is not None:
             # The program may still process records of the partitions that move to another member.
             self._core.group.asks_before_revoking = True
             self._core.group.join(self._now_ms())
         elif isinstance(names, re.Pattern):
-            self._core.reader.assign_matching(names, start, self._now_ms())
+            self._core.reader.assign_matching(names, position, self._now_ms())
         else:
             for topic in names:
-                self._core.reader.assign(topic, None, start, self._now_ms())
+                self._core.reader.assign(topic, None, position, self._now_ms())
+
+    def _repr_details(self) -> str:
+        return f", topics={self._subscription!r}, group_id={self._core.group_id!r}"
 
     def _lock_core(self) -> AbstractContextManager[Any]:
         """Return the context manager in which a method that does not wait may use the state
@@ -160,30 +187,45 @@ class ConsumerBase(ClientRunner):
 
     @checked_and_shielded
     def assign(
-        self, topic: str, partitions: list[int] | None = None, start: OffsetSpec = BEGINNING
+        self,
+        topic: TopicLike | Partitions,
+        partitions: Iterable[int | PartitionLike] | None = None,
+        start: Position = BEGINNING,
     ) -> None:
-        """Read these partitions of a topic, or all of them, beginning at `start`.
+        """Read these partitions of a topic, or all of them, beginning at `start`. In place of the
+        topic, the first argument can have partitions. Those of earlier calls stay assigned.
 
         Raises UsageError for a member of a group, whose partitions are assigned by the group."""
         if self._core.group is not None:
             raise InvalidInput(
                 "this consumer's partitions are assigned by its group",
                 "it was created with topics and a group",
-                "without topics, Consumer(bootstrap_servers, group=...) reads what you assign and"
-                " can commit for the group",
+                "without topics, Consumer(bootstrap_servers, group_id=...) reads what you assign"
+                " and can commit for the group",
             )
+        numbers_by_topic: Mapping[str, list[int] | None]
+        if not isinstance(topic, str):
+            if partitions is not None:
+                raise ArgumentError("assign: the first argument has the partitions already")
+            numbers_by_topic = partitions_by_topic(cast("list[TopicPartition]", topic))
+        elif partitions is None:
+            numbers_by_topic = {topic: None}
+        else:
+            numbers_by_topic = {topic: [partition_number(topic, item) for item in partitions]}
         with self._lock_core():
-            self._core.reader.assign(topic, partitions, start, self._now_ms())
+            for name, numbers in numbers_by_topic.items():
+                self._core.reader.assign(name, numbers, cast("OffsetSpec", start), self._now_ms())
             self._send_soon()
 
     @checked_and_shielded
-    def seek(self, tp: TopicPartition, start: OffsetSpec) -> None:
+    def seek(self, tp: PartitionLike, start: Position) -> None:
         """Continue reading a partition at `start`. Records that were fetched and not returned by
         `poll` yet are dropped."""
+        tp = cast("TopicPartition", tp)
         with self._lock_core():
             self._require_assigned(tp)
             self._put_back_unread_records()
-            (self._core.group or self._core.reader).seek(tp, start)
+            (self._core.group or self._core.reader).seek(tp, cast("OffsetSpec", start))
             self._send_soon()
 
     @defers_interrupts
@@ -197,16 +239,17 @@ class ConsumerBase(ClientRunner):
             self._send_soon()
 
     @checked_and_shielded
-    def pause(self, *partitions: TopicPartition) -> None:
+    def pause(self, *partitions: Partitions) -> None:
         """Stop returning records of these partitions from `poll`, until `resume` is called."""
         self._set_paused(partitions, is_paused=True)
 
     @checked_and_shielded
-    def resume(self, *partitions: TopicPartition) -> None:
+    def resume(self, *partitions: Partitions) -> None:
         """Return records of these paused partitions again."""
         self._set_paused(partitions, is_paused=False)
 
-    def _set_paused(self, partitions: tuple[TopicPartition, ...], *, is_paused: bool) -> None:
+    def _set_paused(self, checked: tuple[Partitions, ...], *, is_paused: bool) -> None:
+        partitions = cast("tuple[TopicPartition, ...]", checked)
         with self._lock_core():
             for tp in partitions:
                 self._require_assigned(tp)
@@ -310,15 +353,15 @@ class ConsumerBase(ClientRunner):
     # --- progress, rebalances
 
     @checked_and_shielded
-    def done(self, taken: Iterable[ConsumerRecord]) -> None:
+    def done(self, taken: ConsumerRecord | Iterable[ConsumerRecord]) -> None:
         """Mark these records, and all before them in their partitions, as processed.
 
         A later `poll` commits their offsets within `commit_ms`, and `close` commits the rest. With
-        `auto_commit` you need not call this: each `poll` marks the records of the previous
+        `enable_auto_commit` you need not call this: each `poll` marks the records of the previous
         `poll`."""
         if self._core.group is not None:
             with self._lock_core():
-                self._core.group.mark_processed(taken)
+                self._core.group.mark_processed(cast("list[ConsumerRecord]", taken))
 
     @defers_interrupts
     def take_events(self) -> list[PartitionsAssigned | PartitionsRevoked]:
@@ -370,9 +413,14 @@ class ConsumerBase(ClientRunner):
     # --- waiting
 
     def _impl_poll(
-        self, timeout_ms: float = 500, limit: int | None = None, *, stops_at_end: bool = False
+        self,
+        timeout_ms: float = POLL_MS,
+        max_records: int | None = None,
+        *,
+        stops_at_end: bool = False,
     ) -> Waiting[list[ConsumerRecord]]:
-        """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`. With
+        """Return records as soon as there are any, at most `max_records`. Returns [] after
+        `timeout` seconds, or after `timeout_ms`: a number by position is in milliseconds. With
         `stops_at_end`, it also returns [] as soon as `is_at_end` is true.
 
         Raises ApiError when the group refuses this member, and once for each topic or partition
@@ -394,7 +442,11 @@ class ConsumerBase(ClientRunner):
             yield 0 if reader.has_records else call_timeout.begin_wait_ms()
             yield CALLBACKS
         while True:
-            records = group.take_records(limit) if group is not None else reader.take_records(limit)
+            records = (
+                group.take_records(max_records)
+                if group is not None
+                else reader.take_records(max_records)
+            )
             if records:
                 now_s = clock.monotonic()
                 self._taken_s = (self._taken_s or (now_s,))[0], now_s
@@ -430,11 +482,11 @@ class ConsumerBase(ClientRunner):
         else:
             self._auto_commit = False
 
-    def _run_operation(self, operation: Operation[T]) -> Waiting[T]:
-        return self._wait_for_operation(self._core.admin, operation, OPERATION_MS)
+    def _run_operation(self, operation: Operation[T], timeout_ms: int = OPERATION_MS) -> Waiting[T]:
+        return self._wait_for_operation(self._core.admin, operation, timeout_ms)
 
     def _impl_commit(
-        self, offsets: Mapping[TopicPartition, int] | None = None, timeout_s: float = COMMIT_S
+        self, offsets: Mapping[TopicPartition, int] | None = None, timeout: float = COMMIT_S
     ) -> Waiting[None]:
         """Commit offsets for the group, and return when they are committed.
 
@@ -447,11 +499,10 @@ class ConsumerBase(ClientRunner):
         if group is None:
             offsets_to_commit = dict(self.positions() if offsets is None else offsets)
             valid_offsets = {tp: offset for tp, offset in offsets_to_commit.items() if offset >= 0}
-            yield from self._run_operation(
-                group_operations.commit(group_id, valid_offsets, share=False)
-            )
+            operation = group_operations.commit(group_id, valid_offsets, share=False)
+            yield from self._run_operation(operation, round(min(timeout, SECONDS_MAX) * 1000))
             return
-        call_timeout = CallTimeout(timeout_s * 1000)
+        call_timeout = CallTimeout(timeout * 1000)
         if offsets is None:
             group.mark_all_processed()
         group.commit(offsets, self._now_ms())
@@ -468,7 +519,7 @@ class ConsumerBase(ClientRunner):
                 return
             yield call_timeout.begin_wait_ms()
             group.commit(None, self._now_ms())
-        message = f"the offsets were not committed within {timeout_s:g} s"
+        message = f"the offsets were not committed within {timeout:g} s"
         raise ApiError(ErrorCode.REQUEST_TIMED_OUT, message)
 
     def _ensure_ready_for_txn_commit(self, aborted_s: float) -> Waiting[None]:
@@ -489,8 +540,8 @@ class ConsumerBase(ClientRunner):
         if self._auto_commit:
             raise InvalidInput(
                 "this consumer commits its offsets itself",
-                "it was created with auto_commit=True",
-                "Consumer(..., auto_commit=False)",
+                "it was created with enable_auto_commit=True",
+                "Consumer(..., enable_auto_commit=False)",
             )
         group.is_transactional = True
         call_timeout = CallTimeout(COMMIT_S * 1000)
@@ -528,7 +579,7 @@ class ConsumerBase(ClientRunner):
             raise InvalidInput(
                 "this consumer belongs to no group",
                 "offsets are committed for a group",
-                'Consumer(bootstrap_servers, topic, group="...")',
+                'Consumer(bootstrap_servers, topic, group_id="...")',
             )
         return self._core.group_id
 

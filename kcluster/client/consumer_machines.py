@@ -7,9 +7,11 @@ import dataclasses
 import re
 import uuid
 from collections.abc import Iterable
+from typing import Final, Literal, TypeAlias, cast
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client_core.admin import AdminCore
+from kcluster.client_core.argument_types import Topics
 from kcluster.client_core.classic_membership import CLASSIC, CONSUMER, MembershipSettings
 from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, OffsetSpec, OffsetSpecType
 from kcluster.client_core.exchange import BrokerExchange
@@ -17,6 +19,38 @@ from kcluster.client_core.group_consumer import GroupConsumerCore
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.transaction_offsets import ConsumerGroupMetadata
 from kcluster.errors import ApiError, ArgumentError, InvalidInput
+
+GroupProtocol: TypeAlias = Literal["classic", "consumer"]
+"""The protocol of a consumer group. "consumer" is that of KIP-848."""
+OffsetReset: TypeAlias = Literal["earliest", "latest", "smallest", "largest"]
+"""The values of `auto.offset.reset`. The last two are older words for the first two."""
+
+RESET_PLACES: Final = {
+    "earliest": OffsetSpecType.START,
+    "latest": OffsetSpecType.END,
+    "smallest": OffsetSpecType.START,
+    "largest": OffsetSpecType.END,
+}
+
+
+def with_offset_reset(
+    reset: str | None, start: OffsetSpec | None, settings: ConsumerSettings | None
+) -> tuple[OffsetSpec, ConsumerSettings | None]:
+    """Return where a consumer begins, and its settings, with the argument `auto_offset_reset`.
+
+    Raises UsageError for an unknown value, and for a `start` that contradicts it."""
+    if reset is None:
+        return start or OffsetSpec(), settings
+    if reset not in RESET_PLACES:
+        what = f"auto_offset_reset cannot be {reset!r}"
+        raise InvalidInput(what, "it must be earliest or latest", 'auto_offset_reset="earliest"')
+    position = OffsetSpec(RESET_PLACES[reset])
+    if start not in (None, position):
+        raise ArgumentError("auto_offset_reset and start name different positions")
+    settings = settings or ConsumerSettings()
+    if settings.out_of_range not in (OffsetSpecType.NEAREST, position.place):
+        raise ArgumentError("auto_offset_reset and out_of_range name different positions")
+    return position, dataclasses.replace(settings, out_of_range=position.place)
 
 
 def with_group_protocol(protocol: str, settings: MembershipSettings | None) -> MembershipSettings:
@@ -37,12 +71,10 @@ def new_member_id() -> str:
     return base64.urlsafe_b64encode(uuid.uuid4().bytes).rstrip(b"=").decode()
 
 
-def normalize_subscription(
-    topics: str | re.Pattern[str] | Iterable[str],
-) -> list[str] | re.Pattern[str]:
-    """Convert a consumer's argument `topics` to a list of names or a pattern."""
+def normalize_subscription(topics: Topics | re.Pattern[str]) -> list[str] | re.Pattern[str]:
+    """Return a consumer's argument `topics`, after its check, as a list of names or a pattern."""
     if not isinstance(topics, re.Pattern):
-        return [topics] if isinstance(topics, str) else list(topics)
+        return list(cast("Iterable[str]", topics))
     if not isinstance(topics.pattern, str):
         raise ArgumentError(f"topics must be a pattern of str, not of bytes: {topics!r}")
     return topics

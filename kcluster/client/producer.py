@@ -14,17 +14,24 @@ After a fork, the producer of the child process restarts with an empty buffer, a
 producer continues. A producer with a transactional id cannot be used in the child.
 """
 
+# `send` converts its arguments in place, which mypy cannot follow.
+# mypy: disable-error-code="arg-type"
+
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics import clock
 from kcluster.basics.forks import HERE, used_after_fork_error
 from kcluster.basics.partitions import NO_LEADER
 from kcluster.client.generated.producer import ProducerMethods
-from kcluster.client.producer_base import SEND, ProducerBase, check_partition_and_timestamp
+from kcluster.client.producer_base import (
+    ProducerBase,
+    check_partition_and_timestamp,
+    convert_record,
+)
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import (
     HELD,
@@ -35,10 +42,10 @@ from kcluster.client.runners.interrupts import (
 )
 from kcluster.client.runners.runner import CALLBACKS, CallTimeout, Waiting
 from kcluster.client.transactions import Transaction, init_transactions, send_offsets
+from kcluster.client_core.argument_types import Headers, KeyOrValue, PartitionLike, TopicLike
 from kcluster.client_core.producer import DeliveredBatch, Delivery, FailedBatch
 from kcluster.client_core.producer_partitions import topic_error_message
 from kcluster.errors import ApiError, ArgumentError
-from kcluster.wire.records.batches import Header
 
 if TYPE_CHECKING:
     from kcluster.client.consumer import Consumer
@@ -132,6 +139,19 @@ class Producer(ProducerMethods):
         finally:
             self.close()
 
+    @checked_and_shielded
+    def close(self, timeout: float | None = None) -> None:
+        """Close the connections. An open transaction is not committed.
+
+        With `timeout`, this first delivers all records, and raises ApiError if a record has failed
+        or is not acknowledged after so many seconds. Without it, records that are not acknowledged
+        are dropped, and the logger `kcluster` says how many."""
+        try:
+            if timeout is not None and not (self._is_forked_copy or self._is_closed):
+                self._check_delivered(is_flushed=self.flush(timeout), timeout=timeout)
+        finally:
+            self._close_and_note_drops("call close(timeout=10), or end a `with` block normally")
+
     def transaction(self) -> Transaction:
         """A transaction, for use in a `with` statement.
 
@@ -150,8 +170,9 @@ class Producer(ProducerMethods):
         with the open transaction. So the records that the consumer has read and the records that
         the producer has written count together, each exactly once.
 
-        The consumer needs a group, and `auto_commit=False` if it is a member. Call its `rewind`
-        after a transaction that was aborted, so that `poll` returns the same records again."""
+        The consumer needs a group, and `enable_auto_commit=False` if it is a member. Call its
+        `rewind` after a transaction that was aborted, so that `poll` returns the same records
+        again."""
         from kcluster.client.consumer import Consumer  # noqa: PLC0415 - takes 30 ms
 
         if not isinstance(consumer, Consumer):
@@ -163,22 +184,22 @@ class Producer(ProducerMethods):
     @mark_interrupt_shielded
     def send(
         self,
-        topic: str,
-        value: bytes | str | None,
-        key: bytes | str | None = None,
-        headers: Sequence[Header] = (),
+        topic: TopicLike,
+        value: KeyOrValue,
+        key: KeyOrValue = None,
+        headers: Headers = (),
         *,
-        partition: int | None = None,
+        partition: int | PartitionLike | None = None,
         timestamp_ms: int | None = None,
         on_delivery: Callable[[Delivery], None] | None = None,
     ) -> Delivery:
         """Add a record to the buffer, and return at once unless the buffer is full.
 
         The result tells later whether the record was written; `wait` waits for that result. Text is
-        encoded as UTF-8. Without `partition`, the key decides as in Java's producer, and records
-        without a key are spread over the partitions that have a leader, batch by batch.
-        `on_delivery` is called with the result during a later call of a method of this producer, by
-        one thread at a time."""
+        written as UTF-8, and a dict or a list as compact JSON. Without `partition`, the key decides
+        as in Java's producer, and records without a key are spread over the partitions that have a
+        leader, batch by batch. `on_delivery` is called with the result during a later call of a
+        method of this producer, by one thread at a time."""
         try:
             if not (
                 value.__class__ is bytes
@@ -189,9 +210,9 @@ class Producer(ProducerMethods):
                 and (timestamp_ms is None or timestamp_ms.__class__ is int)
                 and (on_delivery is None or callable(on_delivery))
             ):
-                topic, value, key, headers, partition, timestamp_ms, on_delivery = SEND.convert_all(
-                    (topic, value, key, headers, partition, timestamp_ms, on_delivery), {}
-                )[0]
+                topic, value, key, headers, partition, timestamp_ms, on_delivery = convert_record(
+                    topic, value, key, headers, partition, timestamp_ms, on_delivery
+                )
             if partition is not None or timestamp_ms is not None:
                 check_partition_and_timestamp(partition, timestamp_ms)
             if not (HERE[0] and self._is_usable):
@@ -203,8 +224,8 @@ class Producer(ProducerMethods):
             with self._lock:
                 delivery = core.send(
                     topic,
-                    value,  # type: ignore[arg-type]  # bytes by now
-                    key,  # type: ignore[arg-type]
+                    value,
+                    key,
                     headers,
                     partition=partition,
                     timestamp_ms=(
@@ -233,8 +254,10 @@ class Producer(ProducerMethods):
             yield CALLBACKS
 
     @checked_and_shielded
-    def poll(self, timeout_ms: int = 0) -> list[DeliveredBatch | FailedBatch]:
-        """Send and receive for up to `timeout_ms`.
+    def poll(
+        self, timeout_ms: int = 0, *, timeout: float | None = None
+    ) -> list[DeliveredBatch | FailedBatch]:
+        """Send and receive for up to `timeout` seconds, or `timeout_ms`.
 
         Returns the batches that were acknowledged or failed since the last call."""
         self._since_step = 0

@@ -6,17 +6,26 @@ Methods that wait are generators; see `runners/runner.py`.
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from random import Random
-from typing import TYPE_CHECKING, Final, Unpack
+from typing import TYPE_CHECKING, Any, Final, Literal, Self, TypeAlias, Unpack
 
 from kcluster.basics.partitions import TopicPartition
+from kcluster.basics.wording import pluralize
 from kcluster.client.argument_checks import INT64_MAX, ArgumentChecker, checks_arguments
+from kcluster.client.notes import log_note
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import defers_interrupts, run_user_callbacks
 from kcluster.client.runners.runner import CALLBACKS, CallTimeout, ClientRunner, Waiting
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import BootstrapServers, ConnectionTarget
+from kcluster.client_core.argument_types import (
+    Headers,
+    KeyOrValue,
+    PartitionLike,
+    TopicLike,
+    partition_number,
+)
 from kcluster.client_core.exchange import BrokerExchange
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.producer import (
@@ -28,7 +37,6 @@ from kcluster.client_core.producer import (
 )
 from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput
 from kcluster.old_names.renamed import OldProducerArgumentNames
-from kcluster.wire.records.batches import Header
 from kcluster.wire.records.compression import Compression
 
 if TYPE_CHECKING:
@@ -40,6 +48,11 @@ CLOSE_S: Final = 60.0
 DEFAULTS: Final = ProducerSettings()
 ACKS: Final = {"all": -1, "-1": -1, "1": 1, "0": 0}
 
+Acks: TypeAlias = Literal["all", "-1", "1", "0", -1, 1, 0]
+"""Which replicas must store a record before it is acknowledged: all in sync, the leader, none."""
+CompressionName: TypeAlias = Literal["none", "gzip", "snappy", "lz4", "zstd"]
+"""The codec of record batches."""
+
 
 def _parse_acks(acks: int | str) -> int:
     """Return Kafka's number for the argument `acks`. Raises UsageError for an unknown one."""
@@ -48,23 +61,26 @@ def _parse_acks(acks: int | str) -> int:
     return ACKS[str(acks)]
 
 
-def _parse_compression(compression: str | Compression) -> Compression:
-    """Return the codec for the argument `compression`. Raises UsageError for an unknown name."""
-    if not isinstance(compression, str):
-        return compression
+def _parse_compression(compression_type: str | Compression | None) -> Compression:
+    """Return the codec for `compression_type`. Raises UsageError for an unknown name."""
+    if compression_type is None:
+        return Compression.NONE
+    if not isinstance(compression_type, str):
+        return compression_type
     codecs_by_name = {codec.name.lower(): codec for codec in Compression}
-    if compression not in codecs_by_name:
+    if compression_type not in codecs_by_name:
+        what = f"compression_type cannot be {compression_type!r}"
         why = f"it must be one of {', '.join(codecs_by_name)}"
-        raise InvalidInput(f"compression cannot be {compression!r}", why, 'compression="zstd"')
-    return codecs_by_name[compression]
+        raise InvalidInput(what, why, 'compression_type="zstd"')
+    return codecs_by_name[compression_type]
 
 
 def _send_signature_stub(
-    topic: str,
-    value: bytes | None,
-    key: bytes | None,
-    headers: Sequence[Header],
-    partition: int | None,
+    topic: TopicLike,
+    value: KeyOrValue,
+    key: KeyOrValue,
+    headers: Headers,
+    partition: int | PartitionLike | None,
     timestamp_ms: int | None,
     on_delivery: Callable[[Delivery], None] | None,
 ) -> None:
@@ -76,6 +92,15 @@ SEND: Final = ArgumentChecker(_send_signature_stub, "send", has_self=False)
 PARTITION_MAX: Final = 2**31 - 1
 NO_TIMESTAMP: Final = -1
 """Kafka's timestamp of a record that has none (`RecordBatch.NO_TIMESTAMP`)."""
+
+
+def convert_record(*arguments: object) -> tuple[Any, ...]:
+    """Check the arguments of `send`, and return them as the state machine takes them."""
+    converted, _ = SEND.convert_all(arguments, {})
+    topic, value, key, headers, partition, timestamp_ms, on_delivery = converted
+    if partition is not None:
+        partition = partition_number(topic, partition)
+    return topic, value, key, headers, partition, timestamp_ms, on_delivery
 
 
 def check_partition_and_timestamp(partition: int | None, timestamp_ms: int | None) -> None:
@@ -93,6 +118,8 @@ class ProducerBase(ClientRunner):
     """The constructor and the methods that Producer and AsyncProducer share."""
 
     _core: ProducerCore
+    _notes_drops = True
+    """Whether the next `close` logs the records that it drops."""
     _aborted_s: float = 0.0
     """The monotonic time at which the last transaction was aborted, or could not begin."""
 
@@ -105,10 +132,11 @@ class ProducerBase(ClientRunner):
         cluster: str | None = None,
         user: str | None = None,
         security: ClientSecurity | str | None = None,
-        acks: int | str = "all",
-        compression: str | Compression = Compression.NONE,
+        client_id: str | None = None,
+        acks: Acks = "all",
+        compression_type: CompressionName | Compression | None = None,
         linger_ms: int = DEFAULTS.linger_ms,
-        batch_bytes: int = DEFAULTS.batch_bytes,
+        batch_size: int = DEFAULTS.batch_size,
         enable_idempotence: bool = True,
         delivery_timeout_ms: int = DEFAULTS.delivery_timeout_ms,
         transactional_id: str | None = None,
@@ -129,10 +157,10 @@ class ProducerBase(ClientRunner):
         new producer aborts the transaction that the previous producer has left open."""
         settings = settings or ProducerSettings(
             acks=_parse_acks(acks),
-            compression=_parse_compression(compression),
+            compression_type=_parse_compression(compression_type),
             enable_idempotence=enable_idempotence,
             linger_ms=linger_ms,
-            batch_bytes=batch_bytes,
+            batch_size=batch_size,
             delivery_timeout_ms=delivery_timeout_ms,
             transactional_id=transactional_id,
             transaction_timeout_ms=transaction_timeout_ms,
@@ -142,11 +170,14 @@ class ProducerBase(ClientRunner):
             exchange = BrokerExchange(brokers, timeouts, creates_topics=allow_auto_create_topics)
             return ProducerCore(exchange, settings, Random())
 
-        super().__init__(
-            ConnectionTarget(bootstrap_servers, cluster, security, user), make_state_machine
-        )
+        target = ConnectionTarget(bootstrap_servers, cluster, security, user)
+        super().__init__(target, make_state_machine, client_id)
         self._sent_offsets: list[tuple[ConsumerBase, dict[TopicPartition, int]]] = []
         """The offsets that the open transaction commits."""
+
+    def _repr_details(self) -> str:
+        with self._lock:
+            return f", {pluralize(self._core.unfinished_count(), 'record')} not acknowledged"
 
     def _initialize(self, transport: Transport) -> None:
         super()._initialize(transport)
@@ -198,19 +229,19 @@ class ProducerBase(ClientRunner):
                     event.is_told = True
                     raise ApiError(event.code, event.message)
 
-    def _check_delivered(self, *, is_flushed: bool) -> None:
-        """Raise ApiError at the end of a `with` block if a record may not have been written.
-        `is_flushed` is the result of `flush`."""
+    def _check_delivered(self, *, is_flushed: bool, timeout: float = CLOSE_S) -> None:
+        """Raise ApiError at the end of a producer if a record may not have been written.
+        `is_flushed` is the result of `flush` with this timeout."""
         if not is_flushed:
-            message = f"some records were not acknowledged within {CLOSE_S:g} s"
+            message = f"some records were not acknowledged within {timeout:g} s"
             raise ApiError(ErrorCode.REQUEST_TIMED_OUT, message)
         self.raise_failure()
 
-    def _impl_flush(self, timeout_s: float = CLOSE_S) -> Waiting[bool]:
+    def _impl_flush(self, timeout: float = CLOSE_S) -> Waiting[bool]:
         """Send all buffered records, and wait until each is acknowledged or has failed.
 
-        Returns False when `timeout_s` was over first."""
-        call_timeout = CallTimeout(timeout_s * 1000)
+        Returns False when `timeout` seconds were over first."""
+        call_timeout = CallTimeout(timeout * 1000)
         core = self._core
         core.flush(self._now_ms())
         unfinished = core.unfinished_deliveries()
@@ -226,16 +257,16 @@ class ProducerBase(ClientRunner):
             yield call_timeout.begin_wait_ms()
             yield CALLBACKS
 
-    def _impl_wait(self, delivery: Delivery, timeout_s: float = CLOSE_S) -> Waiting[Delivery]:
+    def _impl_wait(self, delivery: Delivery, timeout: float = CLOSE_S) -> Waiting[Delivery]:
         """Wait until this record is acknowledged.
 
-        Raises ApiError when it failed, and REQUEST_TIMED_OUT after `timeout_s`: the record may then
-        have been written or not."""
-        call_timeout = CallTimeout(timeout_s * 1000)
+        Raises ApiError when it failed, and REQUEST_TIMED_OUT after `timeout` seconds: the record
+        may then have been written or not."""
+        call_timeout = CallTimeout(timeout * 1000)
         self._core.flush(self._now_ms())
         while not delivery.is_done:
             if call_timeout.is_over:
-                message = f"the record was not acknowledged within {timeout_s:g} s"
+                message = f"the record was not acknowledged within {timeout:g} s"
                 raise ApiError(ErrorCode.REQUEST_TIMED_OUT, message)
             yield call_timeout.begin_wait_ms()
         yield CALLBACKS
@@ -243,8 +274,20 @@ class ProducerBase(ClientRunner):
             raise error
         return delivery
 
-    @defers_interrupts
-    def close(self) -> None:
-        """Close the connections. Records that are not acknowledged are dropped; use `flush` first
-        to deliver them."""
+    def _close_and_note_drops(self, remedy: str) -> None:
+        """Close the connections, and log the records that this drops. `remedy` says how the
+        program can deliver them."""
         self._close()
+        # The parent of a forked process sends the records of its producer.
+        if self._notes_drops and not self._is_forked_copy:
+            self._notes_drops = False
+            if dropped := self._core.unfinished_count():
+                log_note(
+                    f"{type(self).__name__}.close() has dropped {pluralize(dropped, 'record')} that"
+                    f" no broker had acknowledged yet. To deliver such records, {remedy}."
+                )
+
+    def _without_notes(self) -> Self:
+        """Return this producer for kcluster's own code, which reports dropped records itself."""
+        self._notes_drops = False
+        return self

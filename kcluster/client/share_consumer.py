@@ -1,6 +1,6 @@
 """ShareConsumer: reads topics as a queue, as a member of a share group (KIP-932).
 
-    with ShareConsumer("localhost:19092", "jobs", group="workers") as consumer:
+    with ShareConsumer("localhost:19092", "jobs", group_id="workers") as consumer:
         for record in consumer:
             ...
 

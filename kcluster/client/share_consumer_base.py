@@ -8,8 +8,8 @@ from __future__ import annotations
 import dataclasses
 import re
 from collections import deque
-from collections.abc import Callable, Iterable
-from typing import Final, Unpack
+from collections.abc import Callable
+from typing import Final, Literal, TypeAlias, Unpack, cast
 
 from kcluster.basics.forks import used_after_fork_error
 from kcluster.basics.partitions import TopicPartition
@@ -26,16 +26,20 @@ from kcluster.client.runners.interrupts import (
 from kcluster.client.runners.runner import CALLBACKS, CallTimeout, ClientRunner, Waiting
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import BootstrapServers, ConnectionTarget
+from kcluster.client_core.argument_types import GroupLike, Topics
 from kcluster.client_core.exchange import BrokerExchange
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.share_consumer import ShareConsumerCore, ShareSettings
 from kcluster.client_core.share_records import AcknowledgeResult, AcquiredRecord
 from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput, UsageError
-from kcluster.old_names.renamed import OldArgumentNames
+from kcluster.old_names.renamed import OldShareConsumerArgumentNames
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 
 IMPLICIT: Final = "implicit"
 EXPLICIT: Final = "explicit"
+
+Acknowledgement: TypeAlias = Literal["implicit", "explicit"]
+"""Whether a member of a share group accepts records by its next `poll`, or one by one."""
 
 COMMIT_S: Final = 30.0
 """Default timeout of `commit`."""
@@ -50,20 +54,21 @@ class ShareConsumerBase(ClientRunner):
     def __init__(
         self,
         bootstrap_servers: BootstrapServers | None = None,
-        topics: str | re.Pattern[str] | Iterable[str] = (),
+        topics: Topics | re.Pattern[str] = (),
         settings: ShareSettings | None = None,
         *,
-        group: str = "",
+        group_id: GroupLike = "",
         cluster: str | None = None,
         user: str | None = None,
         security: ClientSecurity | str | None = None,
-        acknowledgement: str = IMPLICIT,
+        client_id: str | None = None,
+        acknowledgement: Acknowledgement = IMPLICIT,
         max_records: int | None = None,
         on_acknowledged: Callable[[AcknowledgeResult], None] | None = None,
         timeouts: Timeouts | None = None,
-        **old_names: Unpack[OldArgumentNames],
+        **old_names: Unpack[OldShareConsumerArgumentNames],
     ) -> None:
-        """Join the share group `group`, and read `topics`.
+        """Join the share group `group_id`, and read `topics`.
 
         `topics`, `bootstrap_servers`, `cluster`, `user` and `security` have the same meaning as for
         `Consumer`. The setting `share.auto.offset.reset` of the group says where a new group
@@ -80,10 +85,11 @@ class ShareConsumerBase(ClientRunner):
         `on_acknowledged` is called with the result of each range of acknowledged offsets, during
         `poll`, `commit` and `close`."""
         names = normalize_subscription(topics)
+        group = cast("str", group_id)
         if not (group and names):
             kind = type(self).__name__
-            hint = f'{kind}("localhost:19092", "jobs", group="workers")'
-            raise ArgumentError(f"{kind} needs {'topics' if group else 'a group'}", "", hint)
+            hint = f'{kind}("localhost:19092", "jobs", group_id="workers")'
+            raise ArgumentError(f"{kind} needs {'topics' if group else 'a group_id'}", "", hint)
         if acknowledgement not in (IMPLICIT, EXPLICIT):
             raise InvalidInput(
                 f"acknowledgement cannot be {acknowledgement!r}",
@@ -107,10 +113,14 @@ class ShareConsumerBase(ClientRunner):
             exchange = BrokerExchange(brokers, timeouts)
             return ShareConsumerCore(exchange, group, names, new_member_id(), chosen)
 
-        super().__init__(
-            ConnectionTarget(bootstrap_servers, cluster, security, user), make_state_machine
-        )
+        target = ConnectionTarget(bootstrap_servers, cluster, security, user)
+        super().__init__(target, make_state_machine, client_id)
+        self._subscription = names
+        self._share_group_id = group
         self._core.join(self._now_ms())
+
+    def _repr_details(self) -> str:
+        return f", topics={self._subscription!r}, group_id={self._share_group_id!r}"
 
     @property
     @defers_interrupts
@@ -198,16 +208,17 @@ class ShareConsumerBase(ClientRunner):
     # --- waiting
 
     def _impl_poll(
-        self, timeout_ms: float = 500, limit: int | None = None
+        self, timeout_ms: float = 500, max_records: int | None = None
     ) -> Waiting[list[AcquiredRecord]]:
-        """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`.
+        """Return records as soon as there are any, at most `max_records`. Returns [] after
+        `timeout` seconds, or after `timeout_ms`: a number by position is in milliseconds.
 
         Raises ApiError when the group refuses this member, and once for each topic or partition
         that cannot be read and for each damaged batch, which is rejected. In explicit mode, it
         raises UsageError while a record of the last `poll` has no acknowledgement."""
-        if limit is not None and limit < 0:
-            raise ArgumentError(f"poll: limit must be at least 0, not {limit}")
-        return (yield from self._poll(CallTimeout(timeout_ms), limit))
+        if max_records is not None and max_records < 0:
+            raise ArgumentError(f"poll: max_records must be at least 0, not {max_records}")
+        return (yield from self._poll(CallTimeout(timeout_ms), max_records))
 
     def _on_interrupted_poll(self, records: list[AcquiredRecord]) -> None:
         """Put back the records of an interrupted `poll`, so that the next `poll` returns them."""
@@ -260,14 +271,14 @@ class ShareConsumerBase(ClientRunner):
         return end_interrupt_deferral(records, self._on_interrupted_poll) if HELD else records
 
     def _impl_commit(
-        self, timeout_s: float = COMMIT_S
+        self, timeout: float = COMMIT_S
     ) -> Waiting[dict[TopicPartition, ApiError | None]]:
         """Send the acknowledgements, and wait for the brokers. In implicit mode, this first accepts
         the records that were returned last.
 
         The result has each partition with acknowledgements since the last `commit`: None if all are
         confirmed, otherwise the first error. Records with an error may be delivered again."""
-        call_timeout = CallTimeout(timeout_s * 1000)
+        call_timeout = CallTimeout(timeout * 1000)
         core = self._require_open_core()
         self._is_in_loop = False
         self._acknowledge_implicitly()
@@ -276,7 +287,7 @@ class ShareConsumerBase(ClientRunner):
             yield call_timeout.begin_wait_ms()
         self._collect_acknowledge_results()
         late = {
-            tp: ApiError(ErrorCode.REQUEST_TIMED_OUT, f"{tp}: no response within {timeout_s:g} s")
+            tp: ApiError(ErrorCode.REQUEST_TIMED_OUT, f"{tp}: no response within {timeout:g} s")
             for tp in core.partitions_with_pending_acks
         }
         yield CALLBACKS

@@ -139,6 +139,9 @@ class Transaction:
         self._producer = producer
         self._run = run
 
+    def __repr__(self) -> str:
+        return f"<Transaction of {self._producer._core.settings.transactional_id}>"
+
     @defers_interrupts
     def __enter__(self) -> Transaction:
         self._run(begin_transaction(self._producer))
@@ -171,6 +174,9 @@ class AsyncTransaction:
     ) -> None:
         self._producer = producer
         self._run = run
+
+    def __repr__(self) -> str:
+        return f"<AsyncTransaction of {self._producer._core.settings.transactional_id}>"
 
     async def __aenter__(self) -> AsyncTransaction:
         await self._run(begin_transaction(self._producer))

@@ -84,8 +84,8 @@ class ConsumerCore:
         """Called when the position of a partition went back, because its log now has other records
         than the records that were read."""
         self._partitions: dict[TopicPartition, AssignedPartition] = {}
-        self._unresolved_topics: dict[str, tuple[list[int] | None, OffsetSpec]] = {}
-        """Assigned topics whose partitions are not known yet: (partitions or None, start)."""
+        self._unresolved_topics: dict[str, list[tuple[list[int] | None, OffsetSpec]]] = {}
+        """Assigned topics whose partitions are not known yet, with each call of `assign`."""
         self._whole_topics: dict[str, int] = {}
         """Topics of which all partitions are read, with the number of partitions so far."""
         self._matching: set[str] | None = None
@@ -110,7 +110,7 @@ class ConsumerCore:
     ) -> None:
         """Read these partitions, or all of the topic, beginning at `start`. Partitions that are
         added to a whole topic later are read from their start."""
-        self._unresolved_topics[topic] = (partitions, start)
+        self._unresolved_topics.setdefault(topic, []).append((partitions, start))
         self.exchange.track_topic(topic, now_ms)
         self._assign_topic_if_known(topic, now_ms)
         self._pump_at_ms = 0
@@ -369,27 +369,32 @@ class ConsumerCore:
     def _assign_topic_if_known(self, topic: str, now_ms: int) -> None:
         """Begin to read an assigned topic if its partitions are known, or report that it is
         missing. Partitions that are read already start over."""
-        (partitions, start) = self._unresolved_topics[topic]
         view = self.exchange.topics[topic]
         if view.leaders:
-            del self._unresolved_topics[topic]
             self.exchange.waits.end(f"topic {topic}")
-            if partitions is None:
-                self._whole_topics[topic] = len(view.leaders)
-                partitions = sorted(view.leaders)
-            assigned = [TopicPartition(topic, partition) for partition in dict.fromkeys(partitions)]
-            self.remove_partitions(assigned)
-            for tp in assigned:
-                if tp.partition in view.leaders:
-                    self.add_partition(tp, self.start_position_for(tp, start), now_ms)
-                    continue
-                message = f"topic {topic} has partitions 0 to {len(view.leaders) - 1}"
-                self.problems.append((tp, ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, message)))
+            for partitions, start in self._unresolved_topics.pop(topic):
+                self._assign_known_topic(topic, partitions, start, now_ms)
         elif self.exchange.is_topic_unusable(view, now_ms):
             del self._unresolved_topics[topic]
             self.problems.append((None, view.missing_topic_error(topic)))
         elif self.exchange.descriptions:
             self.exchange.waits.record_failure(f"topic {topic}", now_ms, view.error)
+
+    def _assign_known_topic(
+        self, topic: str, partitions: list[int] | None, start: OffsetSpec, now_ms: int
+    ) -> None:
+        leaders = self.exchange.topics[topic].leaders
+        if partitions is None:
+            self._whole_topics[topic] = len(leaders)
+            partitions = sorted(leaders)
+        assigned = [TopicPartition(topic, partition) for partition in dict.fromkeys(partitions)]
+        self.remove_partitions(assigned)
+        for tp in assigned:
+            if tp.partition in leaders:
+                self.add_partition(tp, self.start_position_for(tp, start), now_ms)
+                continue
+            message = f"topic {topic} has partitions 0 to {len(leaders) - 1}"
+            self.problems.append((tp, ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, message)))
 
     def _add_new_partitions(self) -> None:
         for topic, count in self._whole_topics.items():

@@ -121,6 +121,15 @@ class Delivery(OldDeliveryAliases):
         """The first batch of this record; None until the partitions of the topic are known."""
         self._index = index
 
+    def __repr__(self) -> str:
+        # Reading `error` would count as having reported it.
+        outcome, _ = self._outcome_and_index()
+        if isinstance(outcome, FailedBatch):
+            return f"<Delivery to {outcome.topic}: failed with {outcome.code.name}>"
+        if outcome is None:
+            return "<Delivery: not acknowledged yet>"
+        return f"<Delivery to {outcome.tp}: offset {self.offset}>"
+
     @property
     def is_done(self) -> bool:
         """Whether the record was acknowledged or has failed."""

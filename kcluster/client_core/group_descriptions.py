@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from msgspec.structs import replace
 
@@ -31,7 +31,11 @@ def parse_listings(broker: int, response: ls.ListGroupsResponse) -> list[r.Group
     """Convert the ListGroups response of this broker to a list of groups."""
     return [
         r.GroupListing(
-            group.group_id, group.group_state, group.protocol_type, group.group_type.lower(), broker
+            group=group.group_id,
+            state=cast("r.GroupState", group.group_state),
+            protocol_type=group.protocol_type,
+            type=group.group_type.lower(),
+            coordinator=broker,
         )
         for group in response.groups
     ]

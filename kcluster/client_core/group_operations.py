@@ -14,6 +14,7 @@ import msgspec
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import Operation, Pause, SendRequest
+from kcluster.client_core.argument_types import GroupId
 from kcluster.client_core.committed_offsets import (
     OFFSET_COMMIT_VERSION,
     OFFSET_FETCH_VERSION,
@@ -77,9 +78,9 @@ FetchedOffsets = dict[
 """The committed offsets of a group with their metadata. A partition may have an error instead."""
 
 
-def coordinator(group: str) -> Operation[int]:
+def coordinator(group_id: GroupId) -> Operation[int]:
     """The id of the broker that coordinates this group. The group need not exist."""
-    return (yield from find_coordinator(GROUPS, group))
+    return (yield from find_coordinator(GROUPS, group_id))
 
 
 # --- reading ------------------------------------------------------------------------------
@@ -96,14 +97,14 @@ def groups() -> Operation[list[r.GroupListing]]:
     return sorted(by_name.values(), key=lambda group: group.group)
 
 
-def describe_group(group: str) -> Operation[r.Group]:
+def describe_group(group_id: GroupId) -> Operation[r.Group]:
     """The state and members of a group. A group that does not exist has the state Dead, as in
     Kafka."""
     while True:
-        listing, broker = yield from _find_listing(group, [])
+        listing, broker = yield from _find_listing(group_id, [])
         if listing is None:
             return r.Group(
-                group=group,
+                group=group_id,
                 state=DEAD,
                 protocol_type="",
                 protocol="",
@@ -113,7 +114,7 @@ def describe_group(group: str) -> Operation[r.Group]:
         description = yield from _describe_listed_group(listing)
         if description is not None:
             return description
-        yield _describe_retry_pause(group)
+        yield _describe_retry_pause(group_id)
 
 
 def _find_listing(group: str, types: list[str]) -> Operation[tuple[r.GroupListing | None, int]]:
@@ -133,7 +134,7 @@ def _is_share_group(group: str) -> Operation[bool]:
 
 
 def describe_groups(
-    names: Iterable[str] | None = None, *, with_offsets: bool = True
+    names: Iterable[GroupId] | None = None, *, with_offsets: bool = True
 ) -> Operation[list[r.Group]]:
     """Describe all groups, sorted by name, or the groups in `names` that exist, in that order.
 
@@ -314,7 +315,10 @@ def share_start_offsets(listings: Iterable[r.GroupListing]) -> Operation[dict[st
 
 
 def committed(
-    group: str, partitions: Iterable[TopicPartition] | None = None, *, require_stable: bool = False
+    group_id: GroupId,
+    partitions: Iterable[TopicPartition] | None = None,
+    *,
+    require_stable: bool = False,
 ) -> Operation[dict[TopicPartition, int]]:
     """The offsets that a group has committed, for these partitions or for all.
 
@@ -324,20 +328,20 @@ def committed(
     group coordinator refuses the group or one of the partitions."""
     requested_partitions = None if partitions is None else list(partitions)
     code, parts = yield from _send_offset_fetch(
-        group, requested_partitions, require_stable=require_stable
+        group_id, requested_partitions, require_stable=require_stable
     )
-    if not parts and not require_stable and (yield from _is_share_group(group)):
+    if not parts and not require_stable and (yield from _is_share_group(group_id)):
         from kcluster.client_core.share_operations import fetch_start_offsets, known_start_offsets  # noqa: PLC0415 - rare
 
-        start_offsets = known_start_offsets((yield from fetch_start_offsets(group)))
+        start_offsets = known_start_offsets((yield from fetch_start_offsets(group_id)))
         return (
             start_offsets
             if requested_partitions is None
             else {tp: start_offsets[tp] for tp in requested_partitions if tp in start_offsets}
         )
-    raise_for_error(code, None, f"group {group}")
+    raise_for_error(code, None, f"group {group_id}")
     for tp, part in parts.items():
-        raise_for_error(part.error_code, None, f"the offset of group {group} in {tp}")
+        raise_for_error(part.error_code, None, f"the offset of group {group_id} in {tp}")
     return {tp: part.committed_offset for tp, part in parts.items()}
 
 
@@ -447,16 +451,16 @@ def group_offset_rows(
 # --- changing -----------------------------------------------------------------------------
 
 
-def delete_group(group: str) -> Operation[None]:
+def delete_group(group_id: GroupId) -> Operation[None]:
     """Delete a group and its committed offsets.
 
     Raises ApiError: NON_EMPTY_GROUP while it has members, GROUP_ID_NOT_FOUND if it does not
     exist."""
-    request = dg.DeleteGroupsRequest(groups_names=[group])
+    request = dg.DeleteGroupsRequest(groups_names=[group_id])
     response, _ = yield from send_to_coordinator(
-        GROUPS, group, request, lambda reply: reply.results[0].error_code
+        GROUPS, group_id, request, lambda reply: reply.results[0].error_code
     )
-    raise_for_result(response.results[0], f"group {group}")
+    raise_for_result(response.results[0], f"group {group_id}")
 
 
 def try_delete_groups(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
@@ -488,7 +492,7 @@ def try_delete_groups(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
 
 
 def commit(
-    group: str,
+    group_id: GroupId,
     offsets: Mapping[TopicPartition, int],
     *,
     share: bool | None = None,
@@ -503,31 +507,33 @@ def commit(
     if share:
         from kcluster.client_core import share_operations  # noqa: PLC0415 - rare
 
-        return (yield from share_operations.alter_start_offsets(group, offsets))
+        return (yield from share_operations.alter_start_offsets(group_id, offsets))
 
-    request = offset_commit_request(group, offsets, metadata)
+    request = offset_commit_request(group_id, offsets, metadata)
     response, _ = yield from send_to_coordinator(
-        GROUPS, group, request, _first_error_code, OFFSET_COMMIT_VERSION
+        GROUPS, group_id, request, _first_error_code, OFFSET_COMMIT_VERSION
     )
     may_be_share_group = share is None and _first_error_code(response) in OTHER_TYPE
-    if may_be_share_group and (yield from _is_share_group(group)):
-        return (yield from commit(group, offsets, share=True))
+    if may_be_share_group and (yield from _is_share_group(group_id)):
+        return (yield from commit(group_id, offsets, share=True))
     for tp, part in partition_results(response.topics):
         raise_for_error(part.error_code, None, str(tp))
 
 
-def delete_offsets(group: str, partitions: Iterable[TopicPartition]) -> Operation[None]:
+def delete_offsets(group_id: GroupId, partitions: Iterable[TopicPartition]) -> Operation[None]:
     """Delete the committed offsets of these partitions.
 
     Raises ApiError when members of the group are subscribed to their topics. A share group must
     have no members, and `partitions` must have all partitions of their topics."""
     partitions = list(partitions)
-    response = yield from _send_offset_delete(group, partitions)
-    if response.error_code == ErrorCode.GROUP_ID_NOT_FOUND and (yield from _is_share_group(group)):
+    response = yield from _send_offset_delete(group_id, partitions)
+    if response.error_code == ErrorCode.GROUP_ID_NOT_FOUND and (
+        yield from _is_share_group(group_id)
+    ):
         from kcluster.client_core import share_operations  # noqa: PLC0415 - rare
 
-        return (yield from share_operations.delete_start_offsets(group, partitions))
-    raise_for_error(response.error_code, None, f"group {group}")
+        return (yield from share_operations.delete_start_offsets(group_id, partitions))
+    raise_for_error(response.error_code, None, f"group {group_id}")
     for tp, part in partition_results(response.topics):
         raise_for_error(part.error_code, None, str(tp))
 

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeVar, cast
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition, topic_id_text
 from kcluster.client_core import partition_requests
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import ANY, Operation, Pause, SendRequest
+from kcluster.client_core.argument_types import BrokerId, ResourceName, TopicName, resource_name
 from kcluster.client_core.consumer_settings import isolation_level_code
 from kcluster.client_core.exchange import (
     ASK_AGAIN,
@@ -199,7 +200,7 @@ def api_versions(broker: int) -> Operation[list[r.ApiVersions]]:
 
 
 def topics(
-    names: Sequence[str] | None = None, *, internal: bool = False
+    names: Sequence[TopicName] | None = None, *, internal: bool = False
 ) -> Operation[list[r.Topic]]:
     """Describe all topics, or the topics with these names, sorted by name.
 
@@ -212,7 +213,8 @@ def topics(
             raise_for_error(topic.error_code, _missing_topic_message(topic), "")
         elif topic.error_code or (topic.is_internal and not internal):
             continue
-        partitions = sorted(map(_to_partition, topic.partitions), key=lambda part: part.index)
+        partitions = [_to_partition(topic.name or "", part) for part in topic.partitions]
+        partitions.sort(key=lambda part: part.index)
         id = topic_id_text(topic.topic_id)
         result.append(r.Topic(topic.name or "", id, topic.is_internal, partitions))
     return result
@@ -223,12 +225,12 @@ def partitions_known_to(broker: int, topic: str) -> Operation[list[r.Partition]]
 
     The broker's metadata may be out of date."""
     response = yield from send_until_response(broker, metadata_request([topic]), METADATA_VERSION)
-    return [_to_partition(part) for entry in response.topics for part in entry.partitions]
+    return [_to_partition(topic, part) for entry in response.topics for part in entry.partitions]
 
 
-def _to_partition(part: m.MetadataResponsePartition) -> r.Partition:
+def _to_partition(topic: str, part: m.MetadataResponsePartition) -> r.Partition:
     brokers = list(part.replica_nodes), list(part.isr_nodes), list(part.offline_replicas)
-    return r.Partition(part.partition_index, part.leader_id, part.leader_epoch, *brokers)
+    return r.Partition(part.partition_index, part.leader_id, part.leader_epoch, *brokers, topic)
 
 
 def fetch_metadata(names: Iterable[str] | None) -> Operation[m.MetadataResponse]:
@@ -255,12 +257,17 @@ def _missing_topic_message(topic: m.MetadataResponseTopic) -> str | None:
 
 
 def create_topic(
-    name: str, partitions: int = -1, replicas: int = -1, configs: Mapping[str, str] | None = None
+    name: TopicName,
+    num_partitions: int = -1,
+    replication_factor: int = -1,
+    configs: Mapping[str, str] | None = None,
 ) -> Operation[r.CreatedTopic]:
     """Create a topic. -1 stands for the cluster's default.
 
     Raises ApiError, with TOPIC_ALREADY_EXISTS if a topic has this name already."""
-    [created] = yield from create_topics([r.NewTopic(name, partitions, replicas, configs or {})])
+    [created] = yield from create_topics(
+        [r.NewTopic(name, num_partitions, replication_factor, configs or {})]
+    )
     return created
 
 
@@ -286,10 +293,12 @@ def try_create_topics(
     creatable_topics = [
         ct.CreatableTopic(
             name=topic.name,
-            num_partitions=topic.partitions,
-            replication_factor=topic.replicas,
+            num_partitions=topic.num_partitions,
+            replication_factor=topic.replication_factor,
             assignments=[
-                ct.CreatableReplicaAssignment(partition_index=index, broker_ids=brokers)
+                ct.CreatableReplicaAssignment(
+                    partition_index=index, broker_ids=cast("list[int]", brokers)
+                )
                 for index, brokers in enumerate(topic.assignments)
             ],
             configs=[
@@ -321,7 +330,7 @@ def _creation_result(
     )
 
 
-def delete_topics(*names: str) -> Operation[None]:
+def delete_topics(*names: TopicName) -> Operation[None]:
     """Delete topics with all their records.
 
     Raises ApiError for the first topic that could not be deleted; others may have been deleted."""
@@ -338,7 +347,7 @@ def try_delete_topics(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
 
 
 def add_partitions(
-    name: str, count: int, *, assignments: Sequence[list[int]] | None = None
+    name: TopicName, count: int, *, assignments: Sequence[list[BrokerId]] | None = None
 ) -> Operation[None]:
     """Raise the number of partitions of a topic to `count`. It can never be lowered.
 
@@ -359,7 +368,7 @@ def elect_leaders(
     """Elect the preferred replicas as leaders of these partitions, or of all.
 
     With `unclean`, elect any running replica in partitions without a leader. Records that this
-    replica does not have are lost. `timeout_ms` is how long the election may take."""
+    replica does not have are lost. The timeout is how long the election may take."""
     request_topics = None
     if partitions is not None:
         request_topics = build_request_topics(
@@ -385,11 +394,12 @@ def elect_leaders(
 
 
 def configs(
-    name: str, kind: str = "topic", *, with_synonyms: bool = False
+    name: ResourceName, kind: str = "topic", *, with_synonyms: bool = False
 ) -> Operation[list[r.Config]]:
     """The configs of a topic, or of a broker (`kind="broker"`, `name` is its id) or a group.
 
     `with_synonyms` adds to each config the values at all levels, such as the broker's default."""
+    name = resource_name(name, kind)
     broker = _broker_for_configs(kind, name)
     resource = dc.DescribeConfigsResource(
         resource_type=KINDS[kind], resource_name=name, configuration_keys=None
@@ -420,7 +430,7 @@ def _source_name(source: int) -> str:
 
 
 def alter_configs(
-    name: str,
+    name: ResourceName,
     changes: Mapping[str, str] | None = None,
     removed: Sequence[str] = (),
     kind: str = "topic",
@@ -432,6 +442,7 @@ def alter_configs(
     `name` and `kind` are as for `configs`; the broker "" stands for all brokers. Other configs stay
     as they are. With `validate_only`, the cluster only checks the changes. Raises ApiError when a
     change is refused; then no config is changed."""
+    name = resource_name(name, kind)
     broker = _broker_for_configs(kind, name)
     altered = [ac.AlterableConfig(key, SET, value) for key, value in (changes or {}).items()]
     altered += [ac.AlterableConfig(key, DELETE, None) for key in removed]

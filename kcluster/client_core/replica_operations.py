@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import ANY, Operation, Pause, SendRequest
+from kcluster.client_core.argument_types import BrokerId
 from kcluster.client_core.operations import (
     ORDER_MS,
     cluster,
@@ -68,7 +69,7 @@ def list_partition_reassignments() -> Operation[dict[TopicPartition, r.Partition
 
 
 def alter_partition_reassignments(
-    targets: Mapping[TopicPartition, list[int] | None],
+    targets: Mapping[TopicPartition, list[BrokerId] | None],
 ) -> Operation[None]:
     """Start to move each partition to these brokers, of which the first is the preferred leader.
     None in place of the brokers cancels the reassignment of a partition.
@@ -96,7 +97,7 @@ def try_alter_partition_reassignments(
     return collect_errors(partition_results(response.responses))
 
 
-def unregister_broker(broker: int) -> Operation[None]:
+def unregister_broker(broker: BrokerId) -> Operation[None]:
     """Remove a broker that has stopped from the metadata of the cluster.
 
     Raises ApiError with BROKER_ID_NOT_REGISTERED if the cluster has no such broker. A kcluster
@@ -105,7 +106,7 @@ def unregister_broker(broker: int) -> Operation[None]:
     raise_for_result(response)
 
 
-def describe_log_dirs(brokers: Iterable[int] | None = None) -> Operation[list[r.LogDir]]:
+def describe_log_dirs(brokers: Iterable[BrokerId] | None = None) -> Operation[list[r.LogDir]]:
     """The log directories of these brokers, or of all that run, with the sizes of their replicas.
 
     After a broker was killed, this waits until the cluster no longer lists it, and leaves it out.

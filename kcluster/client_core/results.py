@@ -5,13 +5,16 @@ They have no error codes: when the cluster refuses a request, the method raises 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Final
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 import msgspec
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import join_truncated
+from kcluster.client_core.argument_types import BrokerLike, Configs
+from kcluster.old_names.renamed import accepts_old_names
 
 SHARE: Final = "share"
 """The type of share groups (KIP-932)."""
@@ -22,6 +25,19 @@ STREAMS: Final = "streams"
 NOT_READY: Final = "NotReady"
 """The state of a streams group whose topics are missing or have the wrong partitions."""
 
+GroupState: TypeAlias = Literal[
+    "Empty", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "NotReady",
+    "Stable", "Dead", "Unknown",
+]  # fmt: skip
+"""Kafka's names for the states of groups. A later Kafka may send a name that is not listed."""
+
+TransactionState: TypeAlias = Literal[
+    "Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence", "CompleteCommit",
+    "CompleteAbort",
+]  # fmt: skip
+"""Kafka's names for the states of transactions. A later Kafka may send a name that is not
+listed."""
+
 
 class Broker(msgspec.Struct, frozen=True):
     """A running broker, with the address at which clients reach it."""
@@ -30,6 +46,10 @@ class Broker(msgspec.Struct, frozen=True):
     host: str
     port: int
     rack: str | None = None
+
+    @property
+    def _broker_id(self) -> int:
+        return self.id
 
 
 class Cluster(msgspec.Struct, frozen=True):
@@ -51,6 +71,11 @@ class Partition(msgspec.Struct, frozen=True):
     replicas: list[int]
     isr: list[int]
     offline: list[int] = []
+    topic: str = ""
+
+    @property
+    def _topic_partition(self) -> TopicPartition:
+        return TopicPartition(self.topic, self.index)
 
 
 class EligibleLeaders(msgspec.Struct, frozen=True):
@@ -85,16 +110,34 @@ class Topic(msgspec.Struct, frozen=True):
     def replication_factor(self) -> int:
         return max((len(partition.replicas) for partition in self.partitions), default=0)
 
+    @property
+    def _topic_name(self) -> str:
+        return self.name
 
-class NewTopic(msgspec.Struct, frozen=True):
+
+@accepts_old_names
+@dataclass(frozen=True, slots=True)
+class NewTopic:
     """A topic for `Admin.create_topics`. -1 stands for the cluster's default."""
 
     name: str
-    partitions: int = -1
-    replicas: int = -1
-    configs: Mapping[str, str] = {}
-    assignments: Sequence[list[int]] = ()
-    """The broker ids of each partition, in place of `partitions` and `replicas`."""
+    num_partitions: int = -1
+    replication_factor: int = -1
+    configs: Configs = field(default_factory=dict)
+    assignments: Sequence[Sequence[BrokerLike]] = ()
+    """The brokers of each partition, in place of `num_partitions` and `replication_factor`."""
+
+    # These are the old names of two fields. Type checkers see them as further arguments.
+    if TYPE_CHECKING:
+        partitions: int = -1
+        replicas: int = -1
+    else:
+        partitions = property(lambda self: self.num_partitions)
+        replicas = property(lambda self: self.replication_factor)
+
+    @property
+    def _topic_name(self) -> str:
+        return self.name
 
 
 class CreatedTopic(msgspec.Struct, frozen=True):
@@ -103,6 +146,10 @@ class CreatedTopic(msgspec.Struct, frozen=True):
     replication_factor: int
     configs: dict[str, str] | None = None
     """With `validate_only`, all configs that the topic would have, if the broker reveals them."""
+
+    @property
+    def _topic_name(self) -> str:
+        return self.name
 
 
 class ConfigSynonym(msgspec.Struct, frozen=True):
@@ -207,13 +254,17 @@ class GroupListing(msgspec.Struct, frozen=True):
     """A group as `Admin.groups` lists it, without its members."""
 
     group: str
-    state: str
+    state: GroupState
     protocol_type: str
     type: str
     """classic, consumer, share, streams, or a type of a later Kafka. It is empty before Kafka 3.8,
     where all groups are classic."""
     coordinator: int
     """The id of the broker that coordinates the group."""
+
+    @property
+    def _group_id(self) -> str:
+        return self.group
 
 
 class Tasks(msgspec.Struct, frozen=True):
@@ -297,9 +348,7 @@ class Group(msgspec.Struct, frozen=True):
     """The description of a group: its state, its members and its offsets."""
 
     group: str
-    state: str
-    """Kafka's name for it: Empty, PreparingRebalance, CompletingRebalance, Assigning, Reconciling,
-    NotReady, Stable or Dead."""
+    state: GroupState
     protocol_type: str
     protocol: str
     """The assignor, such as range, cooperative-sticky or uniform."""
@@ -349,12 +398,16 @@ class Group(msgspec.Struct, frozen=True):
             )
         return f"{reason}; the application's log has the broker's reason"
 
+    @property
+    def _group_id(self) -> str:
+        return self.group
+
 
 class TransactionListing(msgspec.Struct, frozen=True):
     """A transactional id as its transaction coordinator lists it: its state and producer id."""
 
     transactional_id: str
-    state: str
+    state: TransactionState
     producer_id: int
     coordinator: int
     """The id of the broker that is the transaction coordinator."""
@@ -364,9 +417,7 @@ class Transaction(msgspec.Struct, frozen=True):
     """A transactional id, as its transaction coordinator knows it."""
 
     transactional_id: str
-    state: str
-    """Kafka's name for it: Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit or
-    CompleteAbort."""
+    state: TransactionState
     producer_id: int
     producer_epoch: int
     timeout_ms: int
@@ -405,6 +456,11 @@ class OpenTransaction(msgspec.Struct, frozen=True):
 
 ClusterDescription = Cluster
 """The name under which `kcluster.client` exports `Cluster`, because `kcluster.Cluster` exists."""
+TopicDescription = Topic
+"""The name under which `kcluster.client` exports `Topic`, because `kcluster.Topic` exists."""
+PartitionDescription = Partition
+"""The name under which `kcluster.client` exports `Partition`, because `kcluster.Partition`
+exists."""
 TransactionDescription = Transaction
 """The name under which `kcluster.client` exports `Transaction`, because the result of
 `Producer.transaction` already has that name."""

@@ -9,6 +9,8 @@ import hashlib
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
+from msgspec.structs import astuple
+
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import ANY, Operation
 from kcluster.client_core.operations import collect_errors, raise_for_result, send_with_retries
@@ -92,11 +94,13 @@ def try_create_acls(acls: Sequence[Acl]) -> Operation[dict[Acl, ApiError]]:
     return collect_errors(zip(acls, response.results, strict=True))
 
 
-def delete_acls(filters: Sequence[AclFilter]) -> Operation[list[Acl]]:
-    """Delete the ACLs that match one of these filters, and return them. `AclFilter()` matches all.
+def delete_acls(filters: Sequence[AclFilter | Acl]) -> Operation[list[Acl]]:
+    """Delete these ACLs, or those that match these filters, and return them. `AclFilter()`
+    matches all.
 
     Raises ApiError for the first filter or ACL that is refused; others may have been deleted."""
-    entries = [DeleteAclsFilter(**matching.request_fields()) for matching in filters]
+    matching = [AclFilter(*astuple(item)) if isinstance(item, Acl) else item for item in filters]
+    entries = [DeleteAclsFilter(**item.request_fields()) for item in matching]
     request = DeleteAclsRequest(filters=entries)
     deleted = []
     for result in (yield from send_with_retries(ANY, request)).filter_results:

@@ -3,7 +3,7 @@
     from kcluster import Cluster
 
     with Cluster(brokers=3) as cluster:
-        orders = cluster.topic("orders", partitions=3)
+        orders = cluster.topic("orders", num_partitions=3)
         my_service.start(cluster.bootstrap)
         cluster.kill(leader_of="orders-0")
         assert orders.records(count=1, timeout=5)[0].value == b"book"
@@ -35,7 +35,7 @@ AsyncCluster has the same methods, as coroutines. The files:
     copying             copies topics from or to another cluster
     reset               makes a used cluster like a new one
 
-    number_checks       checks the times and counts among the arguments of the methods
+    client_options      the arguments of the clients that a Cluster creates, for type checkers
     user_warnings       emits warnings for the line of the user's program
     failure_report      the text about a cluster for a failed test
     program_env         the environment with which a program of the user finds a cluster
@@ -71,14 +71,14 @@ _MODULES: Final = {
 """The module of each public name. A module is imported when one of its names is first used, so that
 a command that needs one of the `operations` does not load the Kafka clients."""
 
-if not TYPE_CHECKING:  # Type checkers understand only a list that is written out.
+# Type checkers would accept any name if they saw `__getattr__`.
+if not TYPE_CHECKING:
     __all__ = list(_MODULES)
 
-
-def __getattr__(name: str) -> Any:
-    if name not in _MODULES:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(importlib.import_module(_MODULES[name]), name)
+    def __getattr__(name: str) -> Any:
+        if name not in _MODULES:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return getattr(importlib.import_module(_MODULES[name]), name)
 
 
 def __dir__() -> list[str]:

@@ -1,7 +1,7 @@
 """AsyncCluster: the methods of `Cluster` as coroutines.
 
     async with AsyncCluster(brokers=3) as cluster:
-        orders = await cluster.topic("orders", partitions=3)
+        orders = await cluster.topic("orders", num_partitions=3)
         await cluster.kill(leader_of="orders-0")
 
 Each call runs in a thread, so that the event loop and other calls continue meanwhile.
@@ -12,22 +12,45 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import functools
+import re
 import threading
-from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
+from collections.abc import Callable, Coroutine, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, Self, TypeVar, cast
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Concatenate,
+    Final,
+    Generic,
+    ParamSpec,
+    Self,
+    TypeVar,
+    Unpack,
+    cast,
+)
 
 from kcluster.basics.forks import watch_for_fork
 from kcluster.client.asynchronous import AsyncAdmin, AsyncConsumer, AsyncProducer
+from kcluster.client_core.argument_types import PartitionLike, Topics
+from kcluster.cluster.client_options import (
+    AdminOptions,
+    ConsumerOptions,
+    ProducerOptions,
+    ShareConsumerOptions,
+)
 from kcluster.cluster.cluster import Cluster
 from kcluster.cluster.copying import IS_CANCELLED
 from kcluster.cluster.faults import Faults, InjectedFault
 from kcluster.cluster.topic import Topic
 from kcluster.cluster.user_warnings import DEFERRED_WARNINGS, warn_caller
 from kcluster.errors import UsageError
-from kcluster.old_names.renamed import OldFaultAliases
+from kcluster.old_names.renamed import (
+    OldAsyncClusterAliases,
+    OldAsyncFaultAliases,
+    OldFaultAliases,
+)
 from kcluster.supervisor_client.client_settings import ClientSettings
 from kcluster.wire.security import Security
 
@@ -49,7 +72,7 @@ class _ThreadRunner:
         self._is_open = True
         watch_for_fork(self)
 
-    def after_fork_in_child(self) -> None:
+    def _after_fork_in_child(self) -> None:
         self._threads = ThreadPoolExecutor(CALLS_MAX, "kcluster")
 
     async def run(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
@@ -134,6 +157,21 @@ def _wrap_cancellable(
     return call_in_thread_cancellably
 
 
+def _wrap_topic_factory(
+    method: Callable[Concatenate[Cluster, P], Topic],
+) -> Callable[Concatenate[AsyncCluster, P], Coroutine[Any, Any, AsyncTopic]]:
+    """Turn `Cluster.topic` into a coroutine method that returns an `AsyncTopic`."""
+    get_topic = _wrap_cluster_method(method)
+
+    @functools.wraps(method)
+    async def call_in_thread(
+        self: AsyncCluster, /, *args: P.args, **kwargs: P.kwargs
+    ) -> AsyncTopic:
+        return AsyncTopic(await get_topic(self, *args, **kwargs), self._runner)
+
+    return call_in_thread
+
+
 def _wrap_topic_method(
     method: Callable[Concatenate[Topic, P], T],
 ) -> Callable[Concatenate[AsyncTopic, P], Coroutine[Any, Any, T]]:
@@ -161,14 +199,27 @@ def _wrap_fault_method(
     return inject_fault_in_thread
 
 
-class AsyncCluster:
+def _with_arguments_of(
+    constructor: Callable[P, object],
+) -> Callable[[Callable[..., None]], Callable[Concatenate[Any, P], None]]:
+    """Give type checkers the parameters of `constructor` as those of the decorated `__init__`."""
+    return lambda initialize: initialize
+
+
+class AsyncCluster(OldAsyncClusterAliases):
     """A cluster of this program, for programs with an event loop. See `Cluster`."""
 
+    @_with_arguments_of(Cluster)
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         """Takes the arguments of `Cluster`. The cluster starts with `async with`. If the task is
         cancelled meanwhile, the cluster ends before the task does."""
         self._start: Callable[[], Cluster] = functools.partial(Cluster, *args, **kwargs)
         self._runner = _ThreadRunner()
+
+    def __repr__(self) -> str:
+        return (
+            f"Async{self._cluster!r}" if "_cluster" in vars(self) else "<AsyncCluster: not started>"
+        )
 
     @functools.cached_property
     def _cluster(self) -> Cluster:
@@ -236,13 +287,9 @@ class AsyncCluster:
         """The methods that inject network, request and disk faults."""
         return AsyncFaults(self._cluster.fault, self._runner)
 
-    async def heal(self, *faults: AsyncInjectedFault) -> None:
+    async def heal(self, *faults: AsyncInjectedFault | Iterable[AsyncInjectedFault]) -> None:
         """End these faults, or all faults if none is given. See `Cluster.heal`."""
-        # `Cluster.heal` refuses what is no fault.
-        injected = [
-            fault.begun if isinstance(fault, AsyncInjectedFault) else fault for fault in faults
-        ]
-        await self._runner.run(self._cluster.heal, *injected)
+        await self._runner.run(self._cluster.heal, *map(_for_blocking_cluster, faults))
 
     def client_settings(self, user: str | None = None) -> ClientSettings:
         """Return the connection settings for clients of other libraries.
@@ -250,17 +297,21 @@ class AsyncCluster:
         See `Cluster.client_settings`."""
         return self._cluster.client_settings(user)
 
-    def producer(self, **settings: Any) -> AsyncProducer:
+    def producer(self, **settings: Unpack[ProducerOptions]) -> AsyncProducer:
         """Return a new `kcluster.client.AsyncProducer` for this cluster, with these arguments."""
         return AsyncProducer(**self._cluster._connection_arguments(settings), **settings)
 
-    def consumer(self, topics: str | Iterable[str] = (), **settings: Any) -> AsyncConsumer:
+    def consumer(
+        self, topics: Topics | re.Pattern[str] = (), **settings: Unpack[ConsumerOptions]
+    ) -> AsyncConsumer:
         """Return a new `kcluster.client.AsyncConsumer` for this cluster, with these arguments."""
         return AsyncConsumer(
             topics=topics, **self._cluster._connection_arguments(settings), **settings
         )
 
-    def share_consumer(self, topics: str | Iterable[str], **settings: Any) -> AsyncShareConsumer:
+    def share_consumer(
+        self, topics: Topics | re.Pattern[str], **settings: Unpack[ShareConsumerOptions]
+    ) -> AsyncShareConsumer:
         """Return a new `kcluster.client.AsyncShareConsumer` for this cluster, with these
         arguments."""
         from kcluster.client.async_share_consumer import AsyncShareConsumer  # noqa: PLC0415 - rare
@@ -269,26 +320,11 @@ class AsyncCluster:
             topics=topics, **self._cluster._connection_arguments(settings), **settings
         )
 
-    def admin(self, **settings: Any) -> AsyncAdmin:
+    def admin(self, **settings: Unpack[AdminOptions]) -> AsyncAdmin:
         """Return a new `kcluster.client.AsyncAdmin` for this cluster, with these arguments."""
         return AsyncAdmin(**self._cluster._connection_arguments(settings), **settings)
 
-    async def topic(
-        self,
-        name: str,
-        partitions: int | None = None,
-        config: Mapping[str, Any] | None = None,
-        *,
-        replicas: int | None = None,
-    ) -> AsyncTopic:
-        """Return the topic of this name, and create it if it does not exist.
-
-        See `Cluster.topic`."""
-        topic = await self._runner.run(
-            self._cluster.topic, name, partitions, config, replicas=replicas
-        )
-        return AsyncTopic(topic, self._runner)
-
+    topic = _wrap_topic_factory(Cluster.topic)
     close = _wrap_cluster_method(Cluster.close)
     image = _wrap_cluster_method(Cluster.image)
     add_user = _wrap_cluster_method(Cluster.add_user)
@@ -330,8 +366,7 @@ class AsyncCluster:
     wait_for_no_lag = _wrap_cluster_method(Cluster.wait_for_no_lag)
     wait_for_records = _wrap_cluster_method(Cluster.wait_for_records)
 
-    # An old name; see kcluster/old_names.
-    broker_sessions_left_s = _wrap_cluster_method(Cluster._sessions_left_s)
+    _sessions_left_s = _wrap_cluster_method(Cluster._sessions_left_s)
 
 
 class AsyncFaults:
@@ -340,6 +375,9 @@ class AsyncFaults:
     def __init__(self, faults: Faults, runner: _ThreadRunner) -> None:
         self._faults = faults
         self._runner = runner
+
+    def __repr__(self) -> str:
+        return repr(self._faults)
 
     async def active(self) -> list[AsyncInjectedFault]:
         """Return the faults that are active, whoever has injected them."""
@@ -352,38 +390,52 @@ class AsyncFaults:
     disk = _wrap_fault_method(Faults.disk)
 
 
-class AsyncInjectedFault(OldFaultAliases):
+class AsyncInjectedFault(OldFaultAliases, OldAsyncFaultAliases):
     """A fault that was injected into an `AsyncCluster`. See `InjectedFault`."""
 
     def __init__(self, fault: InjectedFault, runner: _ThreadRunner) -> None:
         self.number = fault.number
         self.text = fault.text
-        self.begun = fault
+        self._fault = fault
         self._runner = runner
+
+    def __repr__(self) -> str:
+        return repr(self._fault)
+
+    @property
+    def _blocking_fault(self) -> InjectedFault:
+        return self._fault
 
     async def is_active(self) -> bool:
         """Return whether the fault has neither ended nor been healed."""
-        return await self._runner.run(lambda: self.begun.is_active)
+        return await self._runner.run(lambda: self._fault.is_active)
 
     async def hit_count(self) -> int:
         """Return how many requests have triggered the fault. See `InjectedFault.hit_count`."""
-        return await self._runner.run(lambda: self.begun.hit_count)
+        return await self._runner.run(lambda: self._fault.hit_count)
 
     async def wait(self, count: int = 1, timeout: float = 30.0) -> list[str]:
         """Wait until `count` requests have triggered the fault, and return their client ids.
 
         See `InjectedFault.wait`."""
-        return await self._runner.run(self.begun.wait, count, timeout)
+        return await self._runner.run(self._fault.wait, count, timeout)
 
     async def heal(self) -> None:
         """End the fault. Does nothing when it has ended already."""
-        await self._runner.run(self.begun.heal)
+        await self._runner.run(self._fault.heal)
 
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.heal()
+
+
+def _for_blocking_cluster(faults: Any) -> Any:
+    """Return an argument of `AsyncCluster.heal` for `Cluster.heal`, which checks it."""
+    if isinstance(faults, Iterable) and not isinstance(faults, str):
+        return list(map(_for_blocking_cluster, faults))
+    return faults._blocking_fault if isinstance(faults, AsyncInjectedFault) else faults
 
 
 AsyncBegunFault = AsyncInjectedFault
@@ -397,9 +449,16 @@ class AsyncTopic:
         self._topic = topic
         self._runner = runner
 
+    def __repr__(self) -> str:
+        return f"Async{self._topic!r}"
+
     @property
     def name(self) -> str:
         return self._topic.name
+
+    @property
+    def _topic_name(self) -> str:
+        return self.name
 
     @property
     def partitions(self) -> int:
@@ -409,10 +468,10 @@ class AsyncTopic:
     send = _wrap_topic_method(Topic.send)
     records = _wrap_topic_method(Topic.records)
 
-    async def leader(self, partition: int = 0) -> int:
+    async def leader(self, partition: int | PartitionLike = 0) -> int:
         """The id of the broker that leads the partition; -1 when there is none."""
         return await self._runner.run(lambda: self._topic.partition(partition).leader)
 
-    async def isr(self, partition: int = 0) -> list[int]:
+    async def isr(self, partition: int | PartitionLike = 0) -> list[int]:
         """The ids of the brokers with an in-sync replica of the partition, sorted."""
         return await self._runner.run(lambda: self._topic.partition(partition).isr)

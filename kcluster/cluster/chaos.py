@@ -108,6 +108,7 @@ class Chaos:
             command=shlex.join([*words, str(scenario)]),
         )
         self.report = {}
+        self._command = options.command
         self._directory, _ = recorded_cluster(cluster)
         if lock_holder_pid(self._directory) is None:
             raise NotRunning(f"cluster {cluster} is not running", "", f"kcluster up -c {cluster}")
@@ -124,6 +125,9 @@ class Chaos:
         self._has_begun.wait()
         if self._error is not None:
             raise self._error
+
+    def __repr__(self) -> str:
+        return f"<Chaos: {self._command}, {self.report.get('verdict', 'no verdict yet')}>"
 
     def _receive_worker_report(self) -> None:
         try:

@@ -9,12 +9,13 @@ from __future__ import annotations
 import itertools
 import logging
 import os
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import cached_property, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn, Self, Unpack
+from typing import TYPE_CHECKING, Any, NoReturn, Self, Unpack, cast
 
 import msgspec
 
@@ -23,23 +24,37 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.client.admin import Admin
 from kcluster.client.argument_checks import checks_arguments, checks_selection
 from kcluster.client.consumer import Consumer
+from kcluster.client.number_checks import seconds_to_ms
 from kcluster.client.producer import Producer
+from kcluster.client_core.argument_types import (
+    BrokerLike,
+    Brokers,
+    ByPartition,
+    GroupLike,
+    TopicLike,
+    Topics,
+)
 from kcluster.client_core.group_operations import DEAD
 from kcluster.client_core.results import Group
 from kcluster.cluster import copying, process_control, reset, security, waiting
 from kcluster.cluster.chaos import Chaos
+from kcluster.cluster.client_options import (
+    AdminOptions,
+    ConsumerOptions,
+    ProducerOptions,
+    ShareConsumerOptions,
+)
 from kcluster.cluster.connection import ClusterConnection
-from kcluster.cluster.copying import NamedCluster
+from kcluster.cluster.copying import CopyOptions, NamedCluster
 from kcluster.cluster.faults import Faults, InjectedFault
 from kcluster.cluster.local_connection import LocalConnection
-from kcluster.cluster.number_checks import seconds_to_ms
 from kcluster.cluster.operations.reassigner import ReassignmentProgress
 from kcluster.cluster.operations.reassignment_plan import Move
 from kcluster.cluster.operations.repair import repair
 from kcluster.cluster.operations.restart import RestartedBroker, rolling_restart
 from kcluster.cluster.owned_supervisor import OwnedSupervisor
 from kcluster.cluster.process_control import FailoverResult, KillOptions
-from kcluster.cluster.process_lookup import PartitionName, RoleSelector
+from kcluster.cluster.process_lookup import PartitionName, PartitionOrTopic, RoleSelector
 from kcluster.cluster.project.initial_content import InitialContent
 from kcluster.cluster.project.start_options import ClusterOrigin
 from kcluster.cluster.reassignments import REASSIGN_S, Reassignments
@@ -54,7 +69,13 @@ from kcluster.errors import ArgumentError
 from kcluster.observe.clients import client_requests, connected_clients, producer_connections
 from kcluster.observe.diagnosis.problems import ENDED
 from kcluster.observe.snapshot import ClusterSnapshot
-from kcluster.old_names.renamed import OldClusterAliases
+from kcluster.old_names.renamed import (
+    OldClusterAliases,
+    OldGroupName,
+    OldReplicasName,
+    OldSnapshotName,
+    OldTopicArgumentNames,
+)
 from kcluster.processes.datadir import certificates
 from kcluster.processes.datadir.journal import read_events
 from kcluster.processes.datadir.snapshot_files import Snapshot, delete_snapshot, list_snapshots
@@ -99,11 +120,11 @@ class Cluster(OldClusterAliases):
     when this process exits in any way. Its data is then deleted, unless `directory` was given.
 
     Several threads can use it at the same time, and forked child processes, which cannot end it.
-    Timeouts are in seconds. Methods that take a process accept the id of a broker, or a role:
-    `leader_of` or `follower_of` a partition such as "orders-0", `coordinator_of` a consumer group,
-    or `controller=True`. They return the id of the process. The id of the coordinator is 0, or -2
-    if a broker has the id 0. A wait that takes too long raises `kcluster.cluster.ClusterTimeout`,
-    which is a `TimedOut` and a `TimeoutError`."""
+    Timeouts are in seconds. Methods that take processes accept brokers, or a role: `leader_of` or
+    `follower_of` a partition such as "orders-0", `coordinator_of` a consumer group, or
+    `controller=True`. They return the id of the process. The id of the coordinator is 0, or -2 if a
+    broker has the id 0. A wait that takes too long raises `ClusterTimeout`, which is a `TimedOut`
+    and a `TimeoutError`."""
 
     name: str
     bootstrap: str
@@ -303,11 +324,12 @@ class Cluster(OldClusterAliases):
     @checks_arguments
     def topic(
         self,
-        name: str,
-        partitions: int | None = None,
+        name: TopicLike,
+        num_partitions: int | None = None,
         config: Mapping[str, Any] | None = None,
         *,
-        replicas: int | None = None,
+        replication_factor: int | None = None,
+        **old_names: Unpack[OldTopicArgumentNames],
     ) -> Topic:
         """Return the topic of this name, and create it if it does not exist.
 
@@ -315,23 +337,29 @@ class Cluster(OldClusterAliases):
 
         Raises UsageError when it exists with another number of partitions or replicas, and ApiError
         for a config that is not valid."""
-        return get_or_create_topic(self, name, partitions, replicas, stringify_configs(config))
+        return get_or_create_topic(
+            self, cast("str", name), num_partitions, replication_factor, stringify_configs(config)
+        )
 
-    def producer(self, **settings: Any) -> Producer:
+    def producer(self, **settings: Unpack[ProducerOptions]) -> Producer:
         """Return a new `kcluster.client.Producer` for this cluster, with these arguments."""
         return Producer(**self._connection_arguments(settings), **settings)
 
-    def consumer(self, topics: str | Iterable[str] = (), **settings: Any) -> Consumer:
+    def consumer(
+        self, topics: Topics | re.Pattern[str] = (), **settings: Unpack[ConsumerOptions]
+    ) -> Consumer:
         """Return a new `kcluster.client.Consumer` for this cluster, with these arguments."""
         return Consumer(topics=topics, **self._connection_arguments(settings), **settings)
 
-    def share_consumer(self, topics: str | Iterable[str], **settings: Any) -> ShareConsumer:
+    def share_consumer(
+        self, topics: Topics | re.Pattern[str], **settings: Unpack[ShareConsumerOptions]
+    ) -> ShareConsumer:
         """Return a new `kcluster.client.ShareConsumer` for this cluster, with these arguments."""
         from kcluster.client.share_consumer import ShareConsumer  # noqa: PLC0415 - rarely needed
 
         return ShareConsumer(topics=topics, **self._connection_arguments(settings), **settings)
 
-    def admin(self, **settings: Any) -> Admin:
+    def admin(self, **settings: Unpack[AdminOptions]) -> Admin:
         """Return a new `kcluster.client.Admin` for this cluster, with these arguments."""
         return Admin(**self._connection_arguments(settings), **settings)
 
@@ -344,7 +372,7 @@ class Cluster(OldClusterAliases):
     def copy(
         self,
         /,
-        topics: str | Iterable[str] = (),
+        topics: Topics = (),
         *,
         source: str | NamedCluster | None = None,
         target: str | NamedCluster | None = None,
@@ -353,7 +381,7 @@ class Cluster(OldClusterAliases):
         follow_until: Callable[[], bool] | None = None,
         dry_run: bool = False,
         check: bool = True,
-        **options: Any,
+        **options: Unpack[CopyOptions],
     ) -> CopyReport:
         """Copy topics from `source` into this cluster, or from this cluster to `target`, as
         `kcluster copy` does. Without `topics`, all are copied except internal ones.
@@ -362,7 +390,7 @@ class Cluster(OldClusterAliases):
         has its settings for TLS and authentication, or names a properties file, and `registry` is
         the URL of its schema registry. With `follow_until`, new records are copied until that
         function returns true. The `options` are those of the command: `last`, `since`, `keys`,
-        `sample`, `mask`, `strict`, `schemas`, `replicas`, `config` and `acls`. For example,
+        `sample`, `mask`, `strict`, `schemas`, `replication_factor`, `config` and `acls`. So
         `sample=0.01` is `--sample 1%`, `config={...}` is `-X`, and `schemas=False` is
         `--no-schemas`. The URL of the registry can have a user and a password; a password in the
         properties file is not used for it.
@@ -407,13 +435,18 @@ class Cluster(OldClusterAliases):
         user: str,
         operation: str = "all",
         *,
-        topic: str | None = None,
-        group: str | None = None,
+        topic: TopicLike | None = None,
+        group_id: GroupLike | None = None,
         transactional_id: str | None = None,
+        **old_names: Unpack[OldGroupName],
     ) -> None:
         """Create an ACL that allows an operation to a user, such as `allow("alice", "read",
         topic="orders")`. A name that ends with `*` is a prefix."""
-        names = {"topic": topic, "group": group, "transactional_id": transactional_id}
+        names: dict[str, Any] = {
+            "topic": topic,
+            "group": group_id,
+            "transactional_id": transactional_id,
+        }
         security.create_acl(self._own_admin, user, operation, Permission.ALLOW, names)
 
     @checks_arguments
@@ -422,12 +455,17 @@ class Cluster(OldClusterAliases):
         user: str,
         operation: str = "all",
         *,
-        topic: str | None = None,
-        group: str | None = None,
+        topic: TopicLike | None = None,
+        group_id: GroupLike | None = None,
         transactional_id: str | None = None,
+        **old_names: Unpack[OldGroupName],
     ) -> None:
         """Create an ACL that denies an operation to a user. It takes the arguments of `allow`."""
-        names = {"topic": topic, "group": group, "transactional_id": transactional_id}
+        names: dict[str, Any] = {
+            "topic": topic,
+            "group": group_id,
+            "transactional_id": transactional_id,
+        }
         security.create_acl(self._own_admin, user, operation, Permission.DENY, names)
 
     @checks_arguments
@@ -468,7 +506,9 @@ class Cluster(OldClusterAliases):
     # --- faults ----------------------------------------------------------------------------
 
     @checks_arguments
-    def kill(self, broker: int | None = None, *more: int, **options: Unpack[KillOptions]) -> int:
+    def kill(
+        self, broker: Brokers | None = None, *more: BrokerLike, **options: Unpack[KillOptions]
+    ) -> int:
         """End processes with SIGKILL, and return the id of the first. They stay down until `start`.
 
         The options are those of `kcluster kill-broker`: `random` with its `seed`, `signal`,
@@ -480,7 +520,7 @@ class Cluster(OldClusterAliases):
 
     @checks_arguments
     def failover(
-        self, broker: int | None = None, *more: int, **options: Unpack[KillOptions]
+        self, broker: Brokers | None = None, *more: BrokerLike, **options: Unpack[KillOptions]
     ) -> FailoverResult:
         """Kill processes as `kill` does, and return the steps of the failover, as in
         `failover(leader_of="orders-0", wait="elected").steps`."""
@@ -489,15 +529,15 @@ class Cluster(OldClusterAliases):
     @checks_arguments
     def pause(
         self,
-        broker: int | None = None,
-        *more: int,
+        broker: Brokers | None = None,
+        *more: BrokerLike,
         duration: float | None = None,
         **role: Unpack[RoleSelector],
     ) -> int:
         """Suspend processes with SIGSTOP, until `resume` or for `duration`.
 
         They keep their connections, and do nothing."""
-        ids = [process_control.resolve_process(self._local, broker, role), *more]
+        ids = process_control.resolve_processes(self._local, broker, more, role)
         return process_control.send_command(
             self._local, c.Pause(ids, seconds_to_ms("duration", duration))
         )
@@ -505,15 +545,15 @@ class Cluster(OldClusterAliases):
     @checks_arguments
     def stop(
         self,
-        broker: int | None = None,
-        *more: int,
+        broker: Brokers | None = None,
+        *more: BrokerLike,
         timeout: float = 30,
         **role: Unpack[RoleSelector],
     ) -> int:
         """End processes with a controlled shutdown.
 
         A process that still runs after `timeout` is killed."""
-        ids = [process_control.resolve_process(self._local, broker, role), *more]
+        ids = process_control.resolve_processes(self._local, broker, more, role)
         return process_control.send_command(
             self._local, c.Stop(ids, seconds_to_ms("timeout", timeout))
         )
@@ -521,31 +561,39 @@ class Cluster(OldClusterAliases):
     @checks_arguments
     def restart(
         self,
-        broker: int | None = None,
-        *more: int,
+        broker: Brokers | None = None,
+        *more: BrokerLike,
         timeout: float = 30,
         **role: Unpack[RoleSelector],
     ) -> int:
         """End processes with a controlled shutdown, all at once, and start them again."""
-        ids = [process_control.resolve_process(self._local, broker, role), *more]
+        ids = process_control.resolve_processes(self._local, broker, more, role)
         return process_control.send_command(
             self._local, c.Restart(ids, seconds_to_ms("timeout", timeout))
         )
 
     @checks_arguments
     def start(
-        self, broker: int | None = None, *, timeout: float = 30, **role: Unpack[RoleSelector]
+        self,
+        broker: Brokers | None = None,
+        *more: BrokerLike,
+        timeout: float = 30,
+        **role: Unpack[RoleSelector],
     ) -> list[int]:
-        """Start a process that has exited, or all of them. Returns when they serve requests.
+        """Start processes that have exited, or all of them. Returns when they serve requests.
 
         A leader or group coordinator loses its role when it ends, so name it by its id."""
         command = partial(c.Start, timeout_ms=seconds_to_ms("timeout", timeout))
-        return process_control.start_or_resume(self._local, broker, role, ENDED, command)
+        return process_control.start_or_resume(self._local, broker, more, role, ENDED, command)
 
     @checks_arguments
-    def resume(self, broker: int | None = None, **role: Unpack[RoleSelector]) -> list[int]:
-        """Continue a paused process, or all of them."""
-        return process_control.start_or_resume(self._local, broker, role, ("paused",), c.Resume)
+    def resume(
+        self, broker: Brokers | None = None, *more: BrokerLike, **role: Unpack[RoleSelector]
+    ) -> list[int]:
+        """Continue paused processes, or all of them."""
+        return process_control.start_or_resume(
+            self._local, broker, more, role, ("paused",), c.Resume
+        )
 
     @property
     def fault(self) -> Faults:
@@ -553,25 +601,28 @@ class Cluster(OldClusterAliases):
         return Faults(lambda: nullcontext(self._local.control))
 
     @checks_selection
-    def heal(self, *faults: InjectedFault) -> None:
+    def heal(self, *faults: InjectedFault | Iterable[InjectedFault]) -> None:
         """End these faults.
 
         Without arguments, end all faults, continue paused processes, and restart brokers whose logs
         have failed. Raises ArgumentError for a fault of another cluster."""
-        for fault in faults:
+        injected = cast("tuple[InjectedFault, ...]", faults)
+        for fault in injected:
             if not fault._belongs_to(self._local.control):
                 raise ArgumentError(f"heal: {fault!r} is not a fault of cluster {self.name}")
-        self._local.control.run_command(c.Heal([fault.number for fault in faults]))
+        self._local.control.run_command(c.Heal([fault.number for fault in injected]))
 
     @checks_selection
-    def evict(self, group: str, *members: str) -> list[str]:
+    def evict(
+        self, group_id: GroupLike, *members: str, **old_names: Unpack[OldGroupName]
+    ) -> list[str]:
         """Remove these members from a group, or all, and return their member ids.
 
         A member is named by its member id or its instance id. See `Admin.remove_members`. A group
         that does not exist causes a UserWarning."""
-        removed = self._own_admin.remove_members(group, members or None)
-        if not removed and self._own_admin.describe_group(group).state == DEAD:
-            warn_caller(f"evict has removed no member, because there is no group {group}")
+        removed = self._own_admin.remove_members(group_id, members or None)
+        if not removed and self._own_admin.describe_group(group_id).state == DEAD:
+            warn_caller(f"evict has removed no member, because there is no group {group_id}")
         return removed
 
     @checks_arguments
@@ -635,7 +686,7 @@ class Cluster(OldClusterAliases):
     # --- brokers and replicas --------------------------------------------------------------
 
     @checks_selection
-    def rolling_restart(self, *brokers: int, timeout: float = 60.0) -> list[RestartedBroker]:
+    def rolling_restart(self, *brokers: Brokers, timeout: float = 60.0) -> list[RestartedBroker]:
         """Restart these brokers, or all, one after another.
 
         Each is back in sync before the next one stops. Returns how long the stop, the start and
@@ -646,7 +697,8 @@ class Cluster(OldClusterAliases):
         at the beginning or another rolling restart is in progress, and TimedOut when a step takes
         longer than `timeout`."""
         timeout_ms = seconds_to_ms("timeout", timeout)
-        return rolling_restart(self._local.of_thread, brokers, timeout_ms, lambda step: None)
+        ids = cast("tuple[int, ...]", brokers)
+        return rolling_restart(self._local.of_thread, ids, timeout_ms, lambda step: None)
 
     @checks_arguments
     def add_broker(self, *, rack: str | None = None, timeout: float = WAIT_S) -> int:
@@ -666,7 +718,7 @@ class Cluster(OldClusterAliases):
     @checks_arguments
     def remove_broker(
         self,
-        broker: int,
+        broker: BrokerLike,
         *,
         throttle: int | None = None,
         dry_run: bool = False,
@@ -679,7 +731,7 @@ class Cluster(OldClusterAliases):
         Raises NotFound for an unknown id, UsageError when too few other brokers run, and
         ClusterTimeout when the moves take longer than `timeout`. A second call continues."""
         moves = self._reassignments.remove_broker(
-            broker, throttle=throttle, dry_run=dry_run, timeout=timeout
+            cast("int", broker), throttle=throttle, dry_run=dry_run, timeout=timeout
         )
         self._reload_addresses()
         return moves
@@ -687,33 +739,35 @@ class Cluster(OldClusterAliases):
     @checks_selection
     def reassign(
         self,
-        *partitions: PartitionName,
-        to: Sequence[int] = (),
-        from_brokers: Sequence[int] = (),
-        replicas: int | None = None,
+        *partitions: PartitionOrTopic | Iterable[PartitionOrTopic],
+        to: Brokers = (),
+        from_brokers: Brokers = (),
+        replication_factor: int | None = None,
         balance: bool = False,
-        assignment: Mapping[TopicPartition, list[int]] | None = None,
+        assignment: ByPartition[Sequence[BrokerLike]] | None = None,
         throttle: int | None = None,
         dry_run: bool = False,
         wait: bool = True,
         timeout: float = REASSIGN_S,
+        **old_names: Unpack[OldReplicasName],
     ) -> list[Move]:
         """Move replicas of these topics and partitions, or of all, and return the moves.
 
-        The replicas move `to` some brokers or away `from_brokers`, and `replicas` changes their
-        number. Instead, `balance` distributes them evenly, or `assignment` has the brokers of each
-        partition and takes the place of the names. With `dry_run`, nothing is changed. With `wait`,
-        the method returns when all reassignments are complete and the throttle is removed.
+        The replicas move `to` some brokers or away `from_brokers`, and `replication_factor`
+        changes their number. Instead, `balance` distributes them evenly, or `assignment` has the
+        brokers of each partition and takes the place of the names. With `dry_run`, nothing is
+        changed. With `wait`, the method returns when all reassignments are complete and the
+        throttle is removed.
 
         Raises NotFound for an unknown name or id, ClusterTimeout after `timeout`, and UsageError
         when a move is impossible, is refused, or is cancelled meanwhile."""
         return self._reassignments.reassign(
-            partitions,
-            to=to,
-            from_brokers=from_brokers,
-            replicas=replicas,
+            cast("tuple[PartitionName, ...]", partitions),
+            to=cast("list[int]", to),
+            from_brokers=cast("list[int]", from_brokers),
+            replicas=replication_factor,
             balance=balance,
-            assignment=assignment,
+            assignment=cast("dict[TopicPartition, list[int]] | None", assignment),
             throttle=throttle,
             dry_run=dry_run,
             wait=wait,
@@ -733,14 +787,16 @@ class Cluster(OldClusterAliases):
         self._reassignments.wait(timeout)
 
     @checks_selection
-    def cancel_reassignments(self, *partitions: PartitionName) -> list[TopicPartition]:
+    def cancel_reassignments(
+        self, *partitions: PartitionOrTopic | Iterable[PartitionOrTopic]
+    ) -> list[TopicPartition]:
         """Cancel the reassignments of these topics and partitions, or of all, and return the
         partitions that had one. They keep their previous replicas. If a reassignment has replaced
         an earlier reassignment, they also keep the replicas that the earlier reassignment added and
         the later reassignment removes. `reassign` with an `assignment` removes those replicas.
 
         Raises NotFound for an unknown name, and UsageError when the cluster refuses to cancel."""
-        return self._reassignments.cancel(partitions)
+        return self._reassignments.cancel(cast("tuple[PartitionName, ...]", partitions))
 
     @checks_arguments
     def throttle_reassignments(self, bytes_per_s: int | None) -> None:
@@ -754,45 +810,57 @@ class Cluster(OldClusterAliases):
     # The default timeout is 30 s, plus the rest of the session of a silently killed broker.
 
     @checks_arguments
-    def wait_for_leader(self, partition: PartitionName, timeout: float | None = None) -> int:
+    def wait_for_leader(self, partition: PartitionOrTopic, timeout: float | None = None) -> int:
         """Wait until a running broker leads the partition, and return its id.
 
         For the name of a topic, wait for all its partitions, and return the leader of partition
         0."""
-        return waiting.wait_for_leader(self._connection, partition, timeout)
+        return waiting.wait_for_leader(self._connection, cast("PartitionName", partition), timeout)
 
     @checks_arguments
     def wait_for_isr(
-        self, partition: PartitionName | None = None, timeout: float | None = None
+        self, partition: PartitionOrTopic | None = None, timeout: float | None = None
     ) -> None:
         """Wait until all replicas of a partition, or of all partitions of a topic, are in sync.
 
         Without `partition`, wait for all topics. Without `timeout`, the wait ends when no replica
         has joined its ISR for 30 s."""
-        waiting.wait_for_isr(self._connection, partition, timeout)
+        waiting.wait_for_isr(self._connection, cast("PartitionName | None", partition), timeout)
 
     @checks_arguments
-    def wait_for_group(self, group: str, members: int = 1, timeout: float | None = None) -> Group:
+    def wait_for_group(
+        self,
+        group_id: GroupLike,
+        members: int = 1,
+        timeout: float | None = None,
+        **old_names: Unpack[OldGroupName],
+    ) -> Group:
         """Wait until the consumer group is stable and has this number of members, or none."""
-        return waiting.wait_for_group(self._connection, group, members, timeout)
+        return waiting.wait_for_group(self._connection, cast("str", group_id), members, timeout)
 
     @checks_arguments
     def wait_for_no_lag(
-        self, group: str, timeout: float | None = None, *, topics: Iterable[str] = ()
+        self,
+        group_id: GroupLike,
+        timeout: float | None = None,
+        *,
+        topics: Topics = (),
+        **old_names: Unpack[OldGroupName],
     ) -> Group:
         """Wait until the group has committed all records of its topics.
 
         These are `topics`, and the topics in which the group has offsets or is seen to have
         partitions. The marker of a transaction and aborted records are no lag. A group that reads
         nothing yet has lag."""
-        return waiting.wait_for_no_lag(self._connection, group, topics, timeout)
+        names = cast("list[str]", topics)
+        return waiting.wait_for_no_lag(self._connection, cast("str", group_id), names, timeout)
 
     @checks_arguments
-    def wait_for_records(self, topic: str, count: int, timeout: float | None = None) -> int:
+    def wait_for_records(self, topic: TopicLike, count: int, timeout: float | None = None) -> int:
         """Wait until the topic exists and has at least `count` records, and return how many it has.
 
         Records of a transaction count when it is committed."""
-        return waiting.wait_for_records(self._connection, topic, count, timeout)
+        return waiting.wait_for_records(self._connection, cast("str", topic), count, timeout)
 
     # --- time ------------------------------------------------------------------------------
 
@@ -828,15 +896,16 @@ class Cluster(OldClusterAliases):
         return done.events
 
     @checks_selection
-    def clean_up(self, *topics: str, timeout: float = WAIT_S) -> list[CleanedPartition]:
+    def clean_up(self, *topics: Topics, timeout: float = WAIT_S) -> list[CleanedPartition]:
         """Make the brokers apply retention and compaction now, to these topics or to all.
 
         Otherwise they do so only periodically.
 
         Returns for each partition what was deleted, or why nothing was.
         """
+        names = cast("tuple[str, ...]", topics)
         done = clean_up_logs(
-            self._local.control, self._local.bus_client, topics, seconds_to_ms("timeout", timeout)
+            self._local.control, self._local.bus_client, names, seconds_to_ms("timeout", timeout)
         )
         if done.unfinished:
             raise self._timeout_error(f"brokers {done.unfinished} still delete or compact", timeout)
@@ -855,7 +924,7 @@ class Cluster(OldClusterAliases):
         return name
 
     @checks_arguments
-    def restore(self, snapshot: str) -> None:
+    def restore(self, name: str, **old_names: Unpack[OldSnapshotName]) -> None:
         """Bring the cluster back to the state of a snapshot, which can be used again.
 
         Clients lose their connections, and continue in the restored cluster. Only producers with a
@@ -864,14 +933,14 @@ class Cluster(OldClusterAliases):
         permit = permit_deletion(self.directory, "snapshot restore", self._caller)
         self._connection.close_cached_clients()
         try:
-            self._local.control.restore_snapshot(permit, c.RestoreSnapshot(snapshot))
+            self._local.control.restore_snapshot(permit, c.RestoreSnapshot(name))
         finally:
             self._reload_addresses()
 
     @checks_arguments
-    def delete_snapshot(self, snapshot: str) -> None:
+    def delete_snapshot(self, name: str, **old_names: Unpack[OldSnapshotName]) -> None:
         """Delete a snapshot. The cluster keeps its data. Raises NotFound for an unknown name."""
-        delete_snapshot(permit_deletion(self.directory, "snapshot rm", self._caller), snapshot)
+        delete_snapshot(permit_deletion(self.directory, "snapshot rm", self._caller), name)
 
     # --- for kcluster's own code -----------------------------------------------------------
 

@@ -45,7 +45,7 @@ class ClusterConnection(ABC):
         self._all_threads: list[PerThreadConnections] = []
         watch_for_fork(self)
 
-    def after_fork_in_child(self) -> None:
+    def _after_fork_in_child(self) -> None:
         """Forget the sockets of the parent process. The child opens its own."""
         self._this_thread = threading.local()
         self._all_threads = []

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, Protocol, Unpack
 
 from kcluster.client.argument_checks import ArgumentChecker
+from kcluster.client_core.argument_types import Configs, Topics
 from kcluster.errors import ArgumentError
+from kcluster.old_names.renamed import OldReplicasName
 
 if TYPE_CHECKING:
     from kcluster.client.security.settings import ClientSecurity
@@ -24,9 +27,31 @@ class NamedCluster(Protocol):
     def name(self) -> str: ...
 
 
+class CopyOptions(OldReplicasName, total=False):
+    """The options of `kcluster copy`, in the arguments of `Cluster.copy`."""
+
+    last: int | None
+    since: str | None
+    keys: Iterable[bytes | str]
+    sample: float | None
+    mask: str | Path | None
+    strict: bool
+    schemas: bool
+    replication_factor: int | None
+    config: Configs
+    acls: bool
+
+
+def _copy_signature_stub(topics: Topics, **options: Unpack[CopyOptions]) -> None:
+    """Declare the parameters of `Cluster.copy` that `_COPY` checks."""
+
+
+_COPY: Final = ArgumentChecker(_copy_signature_stub, "copy", has_self=False)
+
+
 def copy_topics(
     own_name: str,
-    topics: str | Iterable[str],
+    topics: Topics,
     *,
     source: str | NamedCluster | None,
     target: str | NamedCluster | None,
@@ -34,7 +59,7 @@ def copy_topics(
     registry: str | None,
     follow_until: Callable[[], bool] | None,
     dry_run: bool,
-    options: dict[str, Any],
+    options: CopyOptions,
 ) -> CopyReport:
     """Copy topics from `source` into the cluster `own_name`, or from that cluster to `target`."""
     from kcluster.tools.copy import report, request, run  # noqa: PLC0415 - rarely needed
@@ -50,11 +75,13 @@ def copy_topics(
         raise ArgumentError(
             f"copy: follow_until must be a function, such as event.is_set, not {follow_until!r}"
         )
-    checker = ArgumentChecker(request.CopyRequest, "copy", has_self=False)
-    _, options = checker.convert_all((), {"topics": topics, **options})
     if "follow" in options:
         raise ArgumentError("copy has follow_until in place of follow")
-    copy_request = request.CopyRequest(follow=follow_until is not None, **options)
+    _, checked = _COPY.convert_all((), {"topics": topics, **options})
+    replicas = checked.pop("replication_factor", None)
+    copy_request = request.CopyRequest(
+        follow=follow_until is not None, replicas=replicas, **checked
+    )
     ours = request.CopyEndpoint.of(own_name)
     theirs = request.CopyEndpoint.of(name, security, registry)
     sides = (ours, theirs) if source is None else (theirs, ours)

@@ -13,14 +13,22 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager
-from typing import Final, Self, TypeAlias
+from typing import Final, Self, TypeAlias, cast
 
 import msgspec
 
 from kcluster.basics import clock
+from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import pluralize
 from kcluster.client.argument_checks import checks_arguments, checks_selection
-from kcluster.cluster.number_checks import require_count, seconds_to_ms
+from kcluster.client.number_checks import require_count, seconds_to_ms
+from kcluster.client_core.argument_types import (
+    BrokerLike,
+    Brokers,
+    PartitionLike,
+    TopicLike,
+    partition_number,
+)
 from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.cluster.user_warnings import warn_caller
 from kcluster.errors import InvalidInput, NotFound
@@ -33,8 +41,8 @@ from kcluster.wire.bus.request_fault import RequestFault
 Command: TypeAlias = Callable[[c.OrdinaryCommand], c.Done]
 """A function that sends a command to the supervisor, and returns its result."""
 
-Side: TypeAlias = int | str | Iterable[int | str]
-"""One side of a link: a broker id, "coordinator", "all", or several of them."""
+Side: TypeAlias = BrokerLike | str | Iterable[BrokerLike | str]
+"""One side of a link: a broker, "coordinator", "all", or several of them."""
 
 POLL_S: Final = 0.01
 
@@ -136,6 +144,9 @@ class Faults:
         self._connect = connect
         self._warn = warn
 
+    def __repr__(self) -> str:
+        return "<Faults: link, clients, request, disk and active>"
+
     def _send_command(self, command: c.OrdinaryCommand) -> c.Done:
         with self._connect() as control:
             return control.run_command(command)
@@ -192,7 +203,7 @@ class Faults:
     @checks_selection
     def clients(
         self,
-        *brokers: int,
+        *brokers: Brokers,
         drop: bool = False,
         delay: float = 0,
         rate: int = 0,
@@ -206,7 +217,7 @@ class Faults:
         With `close`, connections end in the middle of a response. `only` is "requests" or
         "answers"."""
         fault = ClientFault(
-            list(brokers),
+            _ids(brokers),
             only.lower(),
             close=close,
             drop=drop or not (delay or rate or close),
@@ -226,13 +237,13 @@ class Faults:
         no_answer: bool = False,
         close: bool = False,
         after: bool = False,
-        topic: str = "",
-        partition: int | None = None,
+        topic: TopicLike = "",
+        partition: int | PartitionLike | None = None,
         client_id: str | None = None,
         first: int = 1,
         times: int = 0,
         share: float = 1,
-        brokers: Iterable[int] = (),
+        brokers: Brokers = (),
         duration: float | None = None,
     ) -> InjectedFault:
         """Respond to requests of an API with an error, late, or not at all; without `api`, to all.
@@ -244,11 +255,15 @@ class Faults:
         UserWarning."""
         from kcluster.wire.code_lookup import api_key, error_code  # noqa: PLC0415 - rarely needed
 
+        topic = cast("str", topic)
+        if isinstance(partition, TopicPartition):
+            topic = topic or partition.topic
+            partition = partition_number(topic, partition)
         fault = RequestFault(
-            brokers=list(brokers),
+            brokers=_ids(brokers),
             api=None if api is None else api_key(api),
             topic=topic,
-            partition=partition,
+            partition=cast("int | None", partition),
             client_id=client_id,
             error=error_code(str(error)) if error else 0,
             delay_ms=seconds_to_ms("delay", delay),
@@ -264,20 +279,27 @@ class Faults:
     @checks_selection
     def disk(
         self,
-        *brokers: int,
+        *brokers: Brokers,
         full: bool = False,
         slow: float = 0,
         error: str = "",
-        topic: str = "",
+        topic: TopicLike = "",
         duration: float | None = None,
     ) -> InjectedFault:
         """Fill, slow down or break the disks of these brokers; without ids, of all.
 
         `slow` is how much longer each write takes, and `error` a name such as EIO. When the fault
         ends, brokers whose logs have failed are restarted."""
-        fault = DiskFault(list(brokers), full, error.upper(), seconds_to_ms("slow", slow), topic)
+        fault = DiskFault(
+            _ids(brokers), full, error.upper(), seconds_to_ms("slow", slow), cast("str", topic)
+        )
         return self._inject(fault, duration)
 
 
+def _ids(brokers: object) -> list[int]:
+    """Return the ids to which the checks of arguments have converted these brokers."""
+    return list(cast("Iterable[int]", brokers))
+
+
 def _format_link_side(side: Side) -> str:
-    return ",".join(map(str, [side] if isinstance(side, int | str) else side))
+    return ",".join(map(str, cast("list[int | str]", side)))

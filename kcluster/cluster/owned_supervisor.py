@@ -82,8 +82,8 @@ class OwnedSupervisor(ProcessBound):
             )
             warnings.warn(text, ResourceWarning, stacklevel=3, source=cluster)
 
-    def after_fork_in_child(self) -> None:
-        super().after_fork_in_child()
+    def _after_fork_in_child(self) -> None:
+        super()._after_fork_in_child()
         # The supervisor ends when the last process closes this pipe, and that process must be the
         # parent.
         self._process.close()

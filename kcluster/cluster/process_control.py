@@ -4,20 +4,21 @@ from __future__ import annotations
 
 import random
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import msgspec
 
 from kcluster.basics.process_ids import COORDINATOR, process_id_for_json
+from kcluster.client.number_checks import seconds_to_ms
+from kcluster.client_core.argument_types import BrokerLike, Brokers
 from kcluster.cluster import process_lookup
 from kcluster.cluster.local_connection import LocalConnection
-from kcluster.cluster.number_checks import seconds_to_ms
 from kcluster.cluster.operations import kill
-from kcluster.cluster.process_lookup import RoleSelector
+from kcluster.cluster.process_lookup import PartitionName, RoleSelector
 from kcluster.cluster.timeout_error import ClusterTimeout
-from kcluster.errors import InvalidInput, TimedOut
+from kcluster.errors import ArgumentError, InvalidInput, TimedOut
 from kcluster.observe.failover_timeline import FailoverStep
 from kcluster.supervisor_client.process_commands import ProcessCommand
 from kcluster.wire.bus import control as c
@@ -65,7 +66,10 @@ class FailoverResult(msgspec.Struct, frozen=True):
 
 
 def failover(
-    connection: LocalConnection, broker: int | None, more: tuple[int, ...], options: KillOptions
+    connection: LocalConnection,
+    broker: Brokers | None,
+    more: Sequence[BrokerLike],
+    options: KillOptions,
 ) -> FailoverResult:
     """Kill the processes that the arguments of `Cluster.failover` name, and return the steps."""
     plan = _plan_kill(connection, broker, more, options)
@@ -82,17 +86,21 @@ def failover(
 
 
 def _plan_kill(
-    connection: LocalConnection, broker: int | None, more: tuple[int, ...], options: KillOptions
+    connection: LocalConnection,
+    broker: Brokers | None,
+    more: Sequence[BrokerLike],
+    options: KillOptions,
 ) -> kill.KillPlan:
     role: Any = {name: value for name, value in options.items() if name not in _NO_ROLES}
     is_random = options.get("random")
     pauses_followers = options.get("pause_followers", False)
     if pauses_followers:
         process_lookup.require_one_process_selector(broker=broker, **role)
-    ids = list(more)
     is_chosen_by_plan = pauses_followers or (is_random and broker is None and not role)
-    if not is_chosen_by_plan:
-        ids.insert(0, resolve_process(connection, broker, role))
+    if is_chosen_by_plan:
+        ids = _bus_addresses(connection, more)
+    else:
+        ids = resolve_processes(connection, broker, more, role)
     seed = options.get("seed", random.SystemRandom().getrandbits(32))
     with _options_as_arguments():
         return kill.KillPlan(
@@ -117,14 +125,15 @@ def send_command(connection: LocalConnection, command: ProcessCommand) -> int:
 
 def start_or_resume(
     connection: LocalConnection,
-    broker: int | None,
+    broker: Brokers | None,
+    more: Sequence[BrokerLike],
     role: RoleSelector,
     states: Iterable[str],
     command: Callable[[list[int]], c.OrdinaryCommand],
 ) -> list[int]:
-    """Send the command for the named process, or else for all processes in these states."""
-    if broker is not None or role:
-        ids = [resolve_process(connection, broker, role, states)]
+    """Send the command for the named processes, or else for all processes in these states."""
+    if broker is not None or more or role:
+        ids = resolve_processes(connection, broker, more, role, states)
     else:
         ids = connection.of_thread.ids_in_state(*states)
     if ids:
@@ -132,25 +141,39 @@ def start_or_resume(
     return [process_id_for_json(id, connection.first_id) for id in ids]
 
 
-def resolve_process(
+def resolve_processes(
     connection: LocalConnection,
-    broker: int | None,
+    broker: Brokers | None,
+    more: Sequence[BrokerLike],
     role: RoleSelector,
     states: Iterable[str] = ("running",),
-) -> int:
-    """Return the id of the named process. A follower has to be in one of these states."""
+) -> list[int]:
+    """Return the ids of the processes that the checked arguments of a method name. A follower has
+    to be in one of these states."""
     process_lookup.require_one_process_selector(broker=broker, **role)
-    if broker is not None:
-        controller_id = process_id_for_json(COORDINATOR, connection.first_id)
-        return COORDINATOR if broker == controller_id else broker
+    if broker is None:
+        return [_process_with_role(connection, role, states), *_bus_addresses(connection, more)]
+    ids = _bus_addresses(connection, [*cast("list[int]", broker), *more])
+    if not ids:
+        raise ArgumentError("the list of brokers must not be empty")
+    return ids
+
+
+def _bus_addresses(connection: LocalConnection, brokers: Sequence[BrokerLike]) -> list[int]:
+    controller_id = process_id_for_json(COORDINATOR, connection.first_id)
+    return [COORDINATOR if id == controller_id else cast("int", id) for id in brokers]
+
+
+def _process_with_role(
+    connection: LocalConnection, role: RoleSelector, states: Iterable[str]
+) -> int:
     if role.get("controller"):
         return COORDINATOR
     if (group := role.get("coordinator_of")) is not None:
         return connection.admin.coordinator(group)
     image = connection.image()
     if (partition := role.get("leader_of")) is not None:
-        return process_lookup.leader_of(partition, image)
-    partition = role["follower_of"]
-    assert partition is not None
+        return process_lookup.leader_of(cast("PartitionName", partition), image)
+    followed = cast("PartitionName", role["follower_of"])
     candidates = connection.of_thread.ids_in_state(*states)
-    return process_lookup.followers_of(partition, image, candidates, " or ".join(states))[0]
+    return process_lookup.followers_of(followed, image, candidates, " or ".join(states))[0]

@@ -10,9 +10,10 @@ the coordinator       kill(controller=True)
 from __future__ import annotations
 
 from collections.abc import Container
-from typing import TYPE_CHECKING, TypedDict
+from typing import TYPE_CHECKING, TypeAlias, TypedDict
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
+from kcluster.client_core.argument_types import GroupLike, PartitionLike, TopicLike
 from kcluster.errors import ArgumentError, NotFound, Unhealthy
 
 if TYPE_CHECKING:
@@ -20,16 +21,19 @@ if TYPE_CHECKING:
     from kcluster.core.metadata.records import PartitionChanged
 
 PartitionName = str | TopicPartition | tuple[str, int]
-"""A partition: "orders-0" or ("orders", 0). "orders" stands for all partitions of that topic, or
-for its first partition where a method takes only one partition."""
+"""A `PartitionOrTopic` after the checks of arguments."""
+
+PartitionOrTopic: TypeAlias = PartitionLike | TopicLike
+"""A partition, also by a name such as "orders-0". A topic stands for all its partitions, or for its
+first partition where a method takes only one partition."""
 
 
 class RoleSelector(TypedDict, total=False):
     """Names a process by its role, in the arguments of a method."""
 
-    leader_of: PartitionName | None
-    follower_of: PartitionName | None
-    coordinator_of: str | None
+    leader_of: PartitionOrTopic | None
+    follower_of: PartitionOrTopic | None
+    coordinator_of: GroupLike | None
     controller: bool | None
 
 

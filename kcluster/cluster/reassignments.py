@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from kcluster.basics.partitions import TopicPartition
+from kcluster.client.number_checks import seconds_to_ms
 from kcluster.cluster.connection import ClusterConnection
-from kcluster.cluster.number_checks import seconds_to_ms
 from kcluster.cluster.operations.reassign import (
     check_assignment,
     choose_moves,
@@ -52,7 +52,7 @@ class Reassignments:
         has_brokers = bool(to or from_brokers) or replicas is not None
         if has_brokers + balance + (assignment is not None) != 1:
             raise ArgumentError(
-                "reassign needs one of to/from_brokers/replicas, balance, assignment"
+                "reassign needs one of to/from_brokers/replication_factor, balance, assignment"
             )
         if replicas is not None and replicas < 1:
             raise ArgumentError(f"a partition needs at least 1 replica, not {replicas}")

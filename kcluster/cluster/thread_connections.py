@@ -20,6 +20,7 @@ from kcluster.client.consumer import Consumer
 from kcluster.client.producer import Producer
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import BootstrapServers, connect_over_bus
+from kcluster.client_core.argument_types import IsolationLevel
 from kcluster.client_core.exchange import Timeouts
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.cluster.process_connections import ProcessConnections
@@ -91,9 +92,9 @@ class PerThreadConnections(ProcessConnections):
             security=self._security,
             timeouts=CLIENT_TIMEOUTS,
             allow_auto_create_topics=False,
-        )
+        )._without_notes()
 
-    def new_consumer(self, isolation_level: str) -> Consumer:
+    def new_consumer(self, isolation_level: IsolationLevel) -> Consumer:
         """Return a consumer that the caller has to close."""
         return Consumer(
             self._client_target(),

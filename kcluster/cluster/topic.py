@@ -2,24 +2,30 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias
+import itertools
+from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeAlias, get_args
 
 from kcluster.basics import clock
 from kcluster.basics.forks import ProcessBound
 from kcluster.basics.partitions import TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.basics.wording import pluralize
 from kcluster.client.argument_checks import ArgumentChecker, checks_arguments
+from kcluster.client.notes import log_note
+from kcluster.client.number_checks import require_count, seconds_to_ms
 from kcluster.client.replication_factors import replication_factors
+from kcluster.client_core.argument_types import (
+    Headers,
+    IsolationLevel,
+    KeyOrValue,
+    PartitionLike,
+    partition_number,
+)
 from kcluster.client_core.consumer_types import ConsumerRecord, OffsetSpec, OffsetSpecType
-from kcluster.cluster.number_checks import require_count, seconds_to_ms
 from kcluster.cluster.process_lookup import find_partition
 from kcluster.cluster.reset import topic_exists_error
 from kcluster.cluster.user_warnings import warn_caller
-from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, check_choice
 from kcluster.old_names.renamed import OldForkAliases
-from kcluster.wire.records.batches import Header
 
 if TYPE_CHECKING:
     from kcluster.client_core.deliveries import Delivery
@@ -37,7 +43,8 @@ MARKERS_S: Final = 0.5
 """How long `records` waits for the end of a transaction before it warns of its records. Brokers
 write the markers of a transaction only after the producer's commit has returned."""
 
-KeyOrValue: TypeAlias = bytes | str | Mapping[str, Any] | list[Any] | None
+RecordOrder: TypeAlias = Literal["offset", "timestamp"]
+"""The order of the result of `Topic.records`."""
 
 
 def _send_signature_stub(timeout: float | None) -> None:
@@ -72,9 +79,9 @@ class Topic(ProcessBound, OldForkAliases):
         self,
         value: KeyOrValue,
         key: KeyOrValue = None,
-        headers: Sequence[Header] = (),
+        headers: Headers = (),
         *,
-        partition: int | None = None,
+        partition: int | PartitionLike | None = None,
         timestamp_ms: int | None = None,
         timeout: float | None = SEND_S,
     ) -> Delivery:
@@ -88,12 +95,7 @@ class Topic(ProcessBound, OldForkAliases):
         timeout_ms = seconds_to_ms("timeout", SEND_S if timeout is None else timeout)
         producer = self._cluster._connection.producer
         delivery = producer.send(
-            self.name,
-            _encode_if_json("value", value),
-            _encode_if_json("key", key),
-            headers,
-            partition=partition,
-            timestamp_ms=timestamp_ms,
+            self.name, value, key, headers, partition=partition, timestamp_ms=timestamp_ms
         )
         return producer.wait(delivery, timeout_ms / 1000)
 
@@ -103,9 +105,14 @@ class Topic(ProcessBound, OldForkAliases):
         count: int | None = None,
         timeout: float | None = None,
         *,
-        isolation_level: str | None = None,
+        order: RecordOrder | None = None,
+        isolation_level: IsolationLevel | None = None,
     ) -> list[ConsumerRecord]:
-        """Return all records of the topic, in the order of their timestamps.
+        """Return all records of the topic.
+
+        `order="offset"` returns one partition after the other, each in the order in which consumers
+        read it. "timestamp" sorts all records by their timestamps, also within a partition. So does
+        the default, but it tells the logger `kcluster` if that has changed a partition's order.
 
         With `count`, this waits until there are at least `count` records, and raises ClusterTimeout
         after `timeout` seconds. Without `count`, the result has what consumers can read now. The
@@ -116,6 +123,7 @@ class Topic(ProcessBound, OldForkAliases):
         "read_uncommitted" returns all records. So does the default, but it emits a UserWarning if
         "read_committed" would leave out some of them."""
         require_count("count", count or 0)
+        check_choice("order", order, get_args(RecordOrder), 'order="offset"')
         if timeout is None:
             timeout = RECORDS_S + max(
                 self._cluster._connection.sessions_left_s().values(), default=0
@@ -137,7 +145,12 @@ class Topic(ProcessBound, OldForkAliases):
                 'Pass isolation_level="read_committed" to leave such records out, or '
                 '"read_uncommitted" to get them without this warning.'
             )
-        return sorted(records, key=lambda record: (record.timestamp, record.tp, record.offset))
+        records.sort(key=lambda record: (record.tp, record.offset))
+        if order is None:
+            _note_reordered_partition(records)
+        if order != "offset":
+            records.sort(key=lambda record: record.timestamp)
+        return records
 
     def _count_uncommitted(self, records: list[ConsumerRecord], timeout: float) -> int:
         """Read the topic again with read_committed, and return how many of these records are left
@@ -172,9 +185,14 @@ class Topic(ProcessBound, OldForkAliases):
         return self._cluster._connection.timeout_error(what, timeout)
 
     @checks_arguments
-    def partition(self, number: int) -> Partition:
+    def partition(self, number: int | PartitionLike) -> Partition:
         """Return the partition with this number."""
-        return Partition(self._cluster, TopicPartition(self.name, number))
+        tp = TopicPartition(self.name, partition_number(self.name, number))
+        return Partition(self._cluster, tp)
+
+    @property
+    def _topic_name(self) -> str:
+        return self.name
 
     @property
     def leader(self) -> int:
@@ -192,7 +210,8 @@ class Partition:
 
     def __init__(self, cluster: ClusterOfTopic, tp: TopicPartition) -> None:
         self._cluster = cluster
-        self.tp = tp
+        self.tp: TopicPartition = tp
+        """The topic and the number, by which the results of clients name the partition."""
 
     def __repr__(self) -> str:
         return f"Partition({self.tp})"
@@ -211,6 +230,10 @@ class Partition:
     def replicas(self) -> list[int]:
         """The ids of all brokers that have a replica, the preferred leader first."""
         return list(self._state.replicas)
+
+    @property
+    def _topic_partition(self) -> TopicPartition:
+        return self.tp
 
     @property
     def _state(self) -> PartitionChanged:
@@ -245,19 +268,14 @@ def get_or_create_topic(
     return Topic(cluster, name, len(topic.partitions))
 
 
-def _encode_if_json(name: str, given: KeyOrValue) -> bytes | str | None:
-    """Return a dict or a list as JSON, and bytes, text and None as they are.
-
-    Raises ArgumentError for anything else, and for what JSON cannot express. `name` is the argument
-    of `Topic.send`."""
-    if given is None or isinstance(given, str | bytes | bytearray | memoryview):
-        return given
-    if not isinstance(given, Mapping | list):
-        kind = type(given).__name__
-        raise ArgumentError(f"send: {name} must be bytes, str, a dict, a list or None, not {kind}")
-    document = given if isinstance(given, list) else dict(given)
-    try:
-        text = json.dumps(document, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
-        return text.encode()
-    except (TypeError, ValueError, RecursionError) as error:
-        raise ArgumentError(f"send: {name} cannot be written as JSON", str(error)) from None
+def _note_reordered_partition(records: list[ConsumerRecord]) -> None:
+    """Log a note if sorting by timestamp changes the order within a partition. The records are
+    sorted by partition and offset."""
+    for earlier, later in itertools.pairwise(records):
+        if earlier.tp == later.tp and earlier.timestamp > later.timestamp:
+            log_note(
+                f"records() has changed the order of {later.tp}: offset {later.offset} comes before"
+                f' offset {earlier.offset}, because its timestamp is older. Pass order="offset" for'
+                ' the order that consumers see, or order="timestamp" to sort without this note.'
+            )
+            return

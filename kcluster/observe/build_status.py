@@ -41,6 +41,7 @@ from kcluster.observe.snapshot import (
     CoordinatorStatus,
     Key,
     PartitionStatus,
+    ReplicaRole,
     ReplicaStatus,
     SupervisorStatus,
 )
@@ -133,7 +134,7 @@ def build_snapshot(
     snapshot = ClusterSnapshot(
         schema=SCHEMA,
         name=description.name,
-        health="",
+        health="unavailable",  # until `with_health` has looked for problems
         problems=[],
         cluster_id=image.cluster_id if image is not None else "",
         bootstrap=",".join(format_address(info.host, info.port) for info in brokers.values()),
@@ -407,6 +408,7 @@ def _replica_status(
     is_current = report is not None and report.is_current
     state = report.replicas.get(key) if report is not None else None
     is_leader = broker == partition.leader
+    role: ReplicaRole
     if is_leader:
         role = "leader"
     elif broker in partition.isr:

@@ -9,6 +9,8 @@ meaning of a field changes.
 
 from __future__ import annotations
 
+from typing import Literal, TypeAlias
+
 import msgspec
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
@@ -16,6 +18,7 @@ from kcluster.observe.held_back import HeldBack
 from kcluster.wire.bus import monitoring
 from kcluster.wire.bus.control import RegistryStatus
 from kcluster.wire.bus.faults import ActiveFault
+from kcluster.wire.bus.servers import ProcessStateName
 from kcluster.wire.security import Security
 
 SCHEMA = 1
@@ -25,12 +28,20 @@ MIN_ISR = "min.insync.replicas"
 Key = tuple[str, int]
 """Topic and number of a partition."""
 
+Health: TypeAlias = Literal["ok", "degraded", "unavailable"]
+"""A cluster is degraded if it has problems, but each partition has a leader."""
+
+ReplicaRole: TypeAlias = Literal["leader", "in-sync", "behind", "offline", "down"]
+"""A replica is behind if it is not in the ISR, offline if its log has failed, and down if its
+broker does not run."""
+
+ServerState: TypeAlias = ProcessStateName | Literal["fenced", "gone", "unknown"]
+"""Only in any other Kafka, a broker can be fenced or gone, and the coordinator unknown."""
+
 
 class ReplicaStatus(msgspec.Struct, frozen=True, gc=False):
     broker: int
-    role: str
-    """leader, in-sync, behind (not in the ISR), offline (the log failed) or down (the broker does
-    not run)."""
+    role: ReplicaRole
     log_start: int | None = None
     log_end: int | None = None
     high_watermark: int | None = None
@@ -123,12 +134,15 @@ class PartitionStatus(msgspec.Struct, frozen=True, gc=False):
     def is_offline(self) -> bool:
         return self.leader == NO_LEADER
 
+    @property
+    def _topic_partition(self) -> TopicPartition:
+        return self.tp
+
 
 class BrokerStatus(msgspec.Struct, frozen=True):
     id: int
     pid: int | None
-    state: str
-    """starting, running, paused, stopped, killed or failed."""
+    state: ServerState
     host: str
     port: int
     data_dir: str
@@ -192,10 +206,14 @@ class BrokerStatus(msgspec.Struct, frozen=True):
             return None
         return self.disk_used / ((self.disk_used + self.disk_free) or 1)
 
+    @property
+    def _broker_id(self) -> int:
+        return self.id
+
 
 class CoordinatorStatus(msgspec.Struct, frozen=True):
     pid: int | None
-    state: str
+    state: ServerState
     data_dir: str
     metadata_offset: int | None = None
     incarnation: int = 0
@@ -252,8 +270,7 @@ class ExternalStatus(msgspec.Struct, frozen=True):
 class ClusterSnapshot(msgspec.Struct, frozen=True):
     schema: int
     name: str
-    health: str
-    """ok, degraded (there are problems, but each partition has a leader) or unavailable."""
+    health: Health
     problems: list[str]
     """What is wrong, the worst first. The package `diagnosis` also has the way back."""
     cluster_id: str

@@ -1,8 +1,9 @@
 """Keeps released names working after they were renamed.
 
-A function with a new name among its parameters also accepts the old one.
-`client/argument_checks.py` does this for the constructors of the clients, and `accepts_old_names`
-for a dataclass.
+A method accepts the old names of arguments that its `**old_names` declares, so that type checkers
+accept them too. `client/argument_checks.py` replaces them, and `accepts_old_names` does so for a
+dataclass. The old names of classes and methods exist only at run time, so editors do not offer
+them.
 
 A few old names are declared beside the new ones. Type checkers need that for the fields of
 `ProducerSettings`, and for classes that are imported from their own module, such as `BegunFault`.
@@ -11,8 +12,8 @@ The parts of `ClusterImage` have theirs there too, so that servers need not load
 
 import functools
 import importlib
-from collections.abc import Container
-from typing import Any, Final, TypedDict, TypeVar
+from collections.abc import Container, Mapping
+from typing import TYPE_CHECKING, Any, ClassVar, Final, TypedDict, TypeVar
 
 from kcluster.errors import ArgumentError
 
@@ -28,11 +29,13 @@ NEW_CLASS_NAMES: Final = {
     "From": "OffsetSpec",
     "Lost": "ConnectionLost",
     "Outcome": "AcknowledgeOutcome",
+    "Partition": "PartitionDescription",
     "Patience": "Timeouts",
     "Place": "OffsetSpecType",
     "Progress": "ReadProgress",
     "Revoked": "PartitionsRevoked",
     "Start": "StartOperation",
+    "Topic": "TopicDescription",
 }
 """The new name of each class of `kcluster.client`, by its old name."""
 
@@ -42,6 +45,15 @@ NEW_NAMES: Final = {
     "is_idempotent": "enable_idempotence",
     "delivery_ms": "delivery_timeout_ms",
     "creates_topics": "allow_auto_create_topics",
+    "auto_commit": "enable_auto_commit",
+    "batch_bytes": "batch_size",
+    "compression": "compression_type",
+    "group": "group_id",
+    "limit": "max_records",
+    "partitions": "num_partitions",
+    "replicas": "replication_factor",
+    "snapshot": "name",
+    "timeout_s": "timeout",
 }
 """The new name of each argument, by its old name."""
 
@@ -59,21 +71,56 @@ class OldProducerArgumentNames(OldArgumentNames, total=False):
     is_idempotent: bool
     delivery_ms: int
     creates_topics: bool
+    batch_bytes: int
+    compression: Any
+
+
+class OldGroupName(TypedDict, total=False):
+    group: Any
+
+
+class OldShareConsumerArgumentNames(OldArgumentNames, OldGroupName, total=False):
+    pass
+
+
+class OldConsumerArgumentNames(OldArgumentNames, OldGroupName, total=False):
+    auto_commit: bool
+
+
+class OldLimitName(TypedDict, total=False):
+    limit: int | None
+
+
+class OldReplicasName(TypedDict, total=False):
+    replicas: int | None
+
+
+class OldTopicArgumentNames(OldReplicasName, total=False):
+    partitions: int | None
+
+
+class OldSnapshotName(TypedDict, total=False):
+    snapshot: str
+
+
+class OldTimeoutName(TypedDict, total=False):
+    timeout_s: float
 
 
 class _OldNameAliases:
-    """The base of mixins that declare methods and properties as `old_name: Any = "new_name"`. A
-    class that inherits from such a mixin gets each of these members under its old name, too.
-    Its subclasses may override a member under either name."""
+    """The base of mixins that list renamed methods and properties. A class that inherits from such
+    a mixin gets each of these members under its old name, too. Its subclasses may override a member
+    under either name."""
 
     __slots__ = ()
+
+    _NEW_NAMES: ClassVar[Mapping[str, str]]
+    """The new name of each member, by its old name."""
 
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)
         for mixin in cls.__mro__[1:]:
-            if _OldNameAliases not in mixin.__bases__:
-                continue
-            new_names = {old_name: getattr(mixin, old_name) for old_name in mixin.__annotations__}
+            new_names = vars(mixin).get("_NEW_NAMES", {})
             for old_name, new_name in new_names.items():
                 if old_name in vars(cls) and new_name not in vars(cls):
                     setattr(cls, new_name, getattr(cls, old_name))
@@ -97,83 +144,92 @@ class OldClassAttribute:
 
 
 class OldAdminAliases(_OldNameAliases):
-    ids: Any = "broker_ids"
-    led: Any = "partitions_with_leader"
+    _NEW_NAMES = {"do": "_do", "ids": "broker_ids", "led": "partitions_with_leader"}
+
+
+class OldAsyncClusterAliases(_OldNameAliases):
+    _NEW_NAMES = {"broker_sessions_left_s": "_sessions_left_s"}
+
+
+class OldAsyncFaultAliases(_OldNameAliases):
+    _NEW_NAMES = {"begun": "_blocking_fault"}
 
 
 class OldBatchAliases(_OldNameAliases):
     __slots__ = ()
-    end: Any = "complete"
-    reopen: Any = "reopen_for_new_sequence"
+    _NEW_NAMES = {"end": "complete", "reopen": "reopen_for_new_sequence"}
+
+
+class OldForkAliases(_OldNameAliases):
+    _NEW_NAMES = {"forked": "_after_fork_in_child", "after_fork_in_child": "_after_fork_in_child"}
 
 
 class OldClusterAliases(_OldNameAliases):
-    broker_sessions_left_s: Any = "_sessions_left_s"
-    connection_arguments: Any = "_connection_arguments"
-    destination: Any = "_connection_arguments"
-    forked: Any = "after_fork_in_child"
-    own_admin: Any = "_own_admin"
-    own_producer: Any = "_own_producer"
-    sessions_left_s: Any = "_sessions_left_s"
-    timed_out: Any = "_timeout_error"
-    timeout_error: Any = "_timeout_error"
+    _NEW_NAMES = {
+        **OldForkAliases._NEW_NAMES,
+        "broker_sessions_left_s": "_sessions_left_s",
+        "connection_arguments": "_connection_arguments",
+        "destination": "_connection_arguments",
+        "own_admin": "_own_admin",
+        "own_producer": "_own_producer",
+        "sessions_left_s": "_sessions_left_s",
+        "timed_out": "_timeout_error",
+        "timeout_error": "_timeout_error",
+    }
 
-    wording = OldClassAttribute("kcluster.cluster.wording", "WORDING")
+    if not TYPE_CHECKING:
+        wording = OldClassAttribute("kcluster.cluster.wording", "WORDING")
 
-    def after_fork_in_child(self) -> None:
+    def _after_fork_in_child(self) -> None:
         """Let a subclass act in a forked child. A cluster's parts notice forks themselves."""
 
 
 class OldConsumerAliases(_OldNameAliases):
-    beginnings: Any = "beginning_offsets"
-    ends: Any = "end_offsets"
+    _NEW_NAMES = {"beginnings": "beginning_offsets", "ends": "end_offsets"}
 
 
 class OldDeliveryAliases(_OldNameAliases):
     __slots__ = ()
-    placed: Any = "_set_batch_position"
+    _NEW_NAMES = {"placed": "_set_batch_position"}
 
 
 class OldFaultAliases(_OldNameAliases):
-    struck: Any = "hit_count"
-
-
-class OldForkAliases(_OldNameAliases):
-    forked: Any = "after_fork_in_child"
+    _NEW_NAMES = {"struck": "hit_count"}
 
 
 def rename_old_arguments(
     function: str,
     arguments: dict[str, Any],
-    parameters: Container[str],
+    old_names: Container[str],
     by_position: Container[str],
 ) -> dict[str, Any]:
-    """Return the keyword arguments of a call, with old argument names replaced by new names.
-
-    An old name is replaced only if its new name is among `parameters`.
+    """Return the keyword arguments of a call, in which the `old_names` are replaced by new names.
 
     `by_position` has the parameters that the call gives by position. Raises ArgumentError, which
     names `function`, if the call gives an argument two values under its two names."""
     renamed = dict(arguments)
-    for old, new in NEW_NAMES.items():
-        if old in arguments and new in parameters:
-            if new in by_position or arguments.get(new, arguments[old]) != arguments[old]:
+    for old, value in arguments.items():
+        if old in old_names:
+            new = NEW_NAMES[old]
+            if new in by_position or arguments.get(new, value) != value:
                 raise ArgumentError(f"{function} got both {new} and its old name, {old}")
             renamed[new] = renamed.pop(old)
     return renamed
 
 
 def accepts_old_names(dataclass: type[T]) -> type[T]:
-    """Decorate a dataclass, so that its constructor and `dataclasses.replace` accept old names."""
+    """Decorate a dataclass, so that its constructor and `dataclasses.replace` accept old names. The
+    class has a property for each old name of a field."""
     initialize = dataclass.__init__
     fields = list(dataclass.__annotations__)
+    old_names = NEW_NAMES.keys() & vars(dataclass).keys()
 
     @functools.wraps(initialize)
     def init_with_old_names(self: T, *args: Any, **kwargs: Any) -> None:
         if kwargs.keys() > set(fields):  # `replace` gives all fields besides the changed ones
             replaced = {NEW_NAMES.get(name) for name in kwargs}
             kwargs = {name: value for name, value in kwargs.items() if name not in replaced}
-        kwargs = rename_old_arguments(dataclass.__name__, kwargs, fields, fields[: len(args)])
+        kwargs = rename_old_arguments(dataclass.__name__, kwargs, old_names, fields[: len(args)])
         initialize(self, *args, **kwargs)
 
     dataclass.__init__ = init_with_old_names  # type: ignore[assignment,method-assign]

@@ -9,18 +9,20 @@ nothing of kcluster until a test uses one of the fixtures. The files:
     client_config        what clients of other libraries need to authenticate there
     shared_cluster       SharedCluster: resets a cluster, and warns of clients left connected
     failure_report       adds the state of the cluster to the report of a failed test
-    summary              collects notes for the summary of pytest
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator
+import sys
+from collections.abc import Callable, Generator, Iterator
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
 if TYPE_CHECKING:
+    from pluggy import Result
+
     from kcluster.cluster import AsyncCluster, Cluster
     from kcluster.pytest_plugin.clusters import ClusterPool
 
@@ -95,14 +97,27 @@ def pytest_report_header(config: pytest.Config) -> str | None:
     return f"kcluster: the tests use {name}, the cluster of `kcluster run`"
 
 
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport() -> Generator[None, Result[pytest.TestReport], None]:
+    """Put the notes of `kcluster/client/notes.py` into the report of the test that has caused them.
+    Reports also come back from the workers of pytest-xdist."""
+    report = (yield).get_result()
+    if notes := getattr(sys.modules.get("kcluster.client.notes"), "UNREPORTED", None):
+        report.kcluster_notes = [notes.popleft() for _ in range(len(notes))]  # type: ignore[attr-defined]
+
+
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Print the notes that `summary.py` has added to the reports of tests, without repetitions."""
-    reports = (report for reports in terminalreporter.stats.values() for report in reports)
-    notes = {note for report in reports for note in getattr(report, "kcluster_notes", ())}
-    if notes:
+    """Print each note once, with the tests that have caused it."""
+    tests_by_note: dict[str, set[str]] = {}
+    for reports in terminalreporter.stats.values():
+        for report in reports:
+            for note in getattr(report, "kcluster_notes", ()):
+                tests_by_note.setdefault(note, set()).add(report.nodeid)
+    if tests_by_note:
         terminalreporter.section("kcluster", yellow=True)
-        for note in sorted(notes):
-            terminalreporter.write_line(note)
+    for note, tests in sorted(tests_by_note.items()):
+        more = f" and {len(tests) - 1} more" if len(tests) > 1 else ""
+        terminalreporter.write_line(f"{note}\n  in {min(tests)}{more}")
 
 
 @pytest.fixture(scope="session")

@@ -25,6 +25,7 @@ from kcluster.basics.command_hints import (
     make_hints_runnable,
     unused_project_file_note,
 )
+from kcluster.client.notes import log_note
 from kcluster.cluster import Cluster
 from kcluster.cluster.program_env import attach_to_inherited
 from kcluster.config.startup_settings import validate_settings
@@ -34,7 +35,6 @@ from kcluster.pytest_plugin.existing_connection import skip_test
 from kcluster.pytest_plugin.existing_kafka import ExistingKafka, lock_shared_cluster
 from kcluster.pytest_plugin.failure_report import FailureReports
 from kcluster.pytest_plugin.shared_cluster import SharedCluster
-from kcluster.pytest_plugin.summary import SummaryNotes
 from kcluster.supervisor_client.emulated_release import parse_kafka_release, require_same_release
 from kcluster.supervisor_client.find import recorded_cluster
 from kcluster.supervisor_client.inherited_run import InheritedRun, read_inherited_run
@@ -91,8 +91,6 @@ class ClusterPool:
         _shorten_tracebacks()
         self._reports = FailureReports(tmp_paths)
         config.pluginmanager.register(self._reports)
-        self._notes = SummaryNotes()
-        config.pluginmanager.register(self._notes)
         self._existing = _connect_to_existing(config)
         if self._existing is not None and config.getoption("kcluster_like_kafka"):
             self._existing.close()
@@ -156,9 +154,7 @@ class ClusterPool:
     def _attach_inherited_cluster(self, *, is_reset: bool) -> Cluster:
         assert self._run is not None
         try:
-            return _connect_to_env_cluster(
-                self._run, self._defaults, self._notes, is_reset=is_reset
-            )
+            return _connect_to_env_cluster(self._run, self._defaults, is_reset=is_reset)
         except UsageError as error:
             command = "kcluster chaos run" if self._run.scenario else "kcluster run"
             _fail_test(f"the test cannot use the cluster of `{command}`", error)
@@ -225,7 +221,7 @@ class ClusterPool:
         if "port" in arguments:
             self._close_idle()  # an idle cluster may use this port
         if self._run is not None and self._run.scenario:
-            self._notes.add(
+            log_note(
                 f"scenario {self._run.scenario} does not break the clusters that tests start for"
                 " themselves; call Cluster.chaos in such a test"
             )
@@ -244,9 +240,7 @@ class ClusterPool:
             self._idle.pop(next(iter(self._idle))).cluster.close()
 
 
-def _connect_to_env_cluster(
-    run: InheritedRun, defaults: Arguments, notes: SummaryNotes, *, is_reset: bool
-) -> Cluster:
+def _connect_to_env_cluster(run: InheritedRun, defaults: Arguments, *, is_reset: bool) -> Cluster:
     """Connect to the cluster of `kcluster run`. Raises UsageError."""
     cluster = attach_to_inherited(run)
     try:
@@ -254,7 +248,7 @@ def _connect_to_env_cluster(
         _, cluster_file = recorded_cluster(cluster.name)
         size = len(cluster_file.brokers)
         if defaults["brokers"] not in (None, size):
-            notes.add(
+            log_note(
                 f"kcluster_brokers is {defaults['brokers']}, but the cluster of `kcluster run` has"
                 f" {size}; try: kcluster run --brokers {defaults['brokers']} -- COMMAND"
             )

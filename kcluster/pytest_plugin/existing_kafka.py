@@ -14,16 +14,19 @@ import shlex
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import Any, NoReturn, Unpack, cast
 
 import pytest
 
+from kcluster.client.argument_checks import checks_arguments
 from kcluster.client.security import properties
 from kcluster.client.security.settings import ClientSecurity
+from kcluster.client_core.argument_types import TopicLike
 from kcluster.cluster import Cluster, Topic
 from kcluster.cluster.cluster import Attachment
 from kcluster.cluster.waiting import WAIT_S, poll_until
 from kcluster.errors import UsageError
+from kcluster.old_names.renamed import OldTopicArgumentNames
 from kcluster.pytest_plugin.existing_connection import USERS, ExistingKafkaConnection, skip_test
 from kcluster.supervisor_client.deletion import Caller
 
@@ -87,14 +90,17 @@ class ExistingKafka(Cluster):
         finally:
             self.reset()
 
+    @checks_arguments
     def topic(
         self,
-        name: str,
-        partitions: int | None = None,
+        name: TopicLike,
+        num_partitions: int | None = None,
         config: Mapping[str, Any] | None = None,
         *,
-        replicas: int | None = None,
+        replication_factor: int | None = None,
+        **old_names: Unpack[OldTopicArgumentNames],
     ) -> Topic:
+        name = cast("str", name)
         if name in self._foreign_topics:
             raise UsageError(
                 f"topic {name} existed before this test",
@@ -102,7 +108,7 @@ class ExistingKafka(Cluster):
                 f"kcluster topic delete {name} -b {self.bootstrap}{self._options}",
             )
         self._named_topics.add(name)
-        return super().topic(name, partitions, config, replicas=replicas)
+        return super().topic(name, num_partitions, config, replication_factor=replication_factor)
 
     def reset(self, *, file: str | Path | None = None) -> None:
         """Delete the topics that the test has named."""

@@ -35,6 +35,7 @@ from kcluster.sim.scheduler import MS, Scheduler, fast_randint
 from kcluster.sim.world import SimWorld
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.clock_moves import MoveClock
+from kcluster.wire.bus.servers import ProcessStateName
 
 SUPERVISOR_INCARNATION = 1
 CLIENT_DELAY_US = (50, 200)
@@ -361,7 +362,9 @@ class SimCluster:
         self._supervisor_last_us[target] = arrival
         self.scheduler.call_at(arrival, lambda: process.add_to_inbox(frames))
 
-    def _on_process_exit(self, process: SimProcess, state: str, error: str = "") -> None:
+    def _on_process_exit(
+        self, process: SimProcess, state: ProcessStateName, error: str = ""
+    ) -> None:
         id = process.id
         incarnation = process.incarnation
         reason = f"{state}: {error}" if error else state

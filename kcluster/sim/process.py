@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
+from typing import Final
 
 import msgspec
 
@@ -34,6 +35,7 @@ from kcluster.sim.disk import SimDisk
 from kcluster.sim.network import EncodedMessage
 from kcluster.sim.scheduler import MS, Scheduler, fast_randint
 from kcluster.sim.world import WALL_START_MS, KilledInTurn, SimWorld
+from kcluster.wire.bus.servers import ProcessStateName
 
 WAKE_UP_US = (10, 200)
 """The time from the first arrival to the turn that handles it."""
@@ -41,12 +43,12 @@ WAKE_UP_US = (10, 200)
 REPAIR_MS = 1500
 """After this time, a running broker has written the files again that it found damaged."""
 
-STARTING = "starting"
-RUNNING = "running"
-PAUSED = "paused"
-STOPPED = "stopped"
-KILLED = "killed"
-FAILED = "failed"
+STARTING: Final = "starting"
+RUNNING: Final = "running"
+PAUSED: Final = "paused"
+STOPPED: Final = "stopped"
+KILLED: Final = "killed"
+FAILED: Final = "failed"
 
 
 class ClientFrame(msgspec.Struct, frozen=True, gc=False):
@@ -76,11 +78,11 @@ class SimProcess:
     disk: SimDisk
     watch: Callable[[SimProcess, list[Event]], None]
     """Called after every turn, with the events of the turn."""
-    ended: Callable[[SimProcess, str, str], None]
+    ended: Callable[[SimProcess, ProcessStateName, str], None]
     """Called when the process exits by itself, or is killed in a turn. It gets the new state, and
     the error that has caused the exit or an empty string."""
     session_timeout_ms: int
-    state: str = STOPPED
+    state: ProcessStateName = STOPPED
     incarnation: int = 0
     restart: str = "clean"
     """How the last incarnation ended: "clean", "crash" or "lossy"."""
@@ -214,7 +216,7 @@ class SimProcess:
             self.asked_since_gap.clear()
         self._schedule_turn()
 
-    def end_incarnation(self, state: str, restart: str) -> None:
+    def end_incarnation(self, state: ProcessStateName, restart: str) -> None:
         """Mark the process as exited with this `state`, and drop its state machine and inbox.
         `restart` tells its next start how it ended: "clean", "crash" or "lossy"."""
         if self.world is not None:

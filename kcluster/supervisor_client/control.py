@@ -152,7 +152,7 @@ class ControlClient(ZmqClient):
     def _socket(self) -> zmq.Socket[bytes]:
         return make_dealer(self._context, self._endpoint)
 
-    def after_fork_in_child(self) -> None:
+    def _after_fork_in_child(self) -> None:
         self._context = ZmqContextWithoutFinalizer()
         self._lock = threading.RLock()
         vars(self).pop("_socket", None)
@@ -335,7 +335,7 @@ class BusClient(ZmqClient):
         self._numbers = itertools.count(1)
         watch_for_fork(self)
 
-    def after_fork_in_child(self) -> None:
+    def _after_fork_in_child(self) -> None:
         self._context = ZmqContextWithoutFinalizer()
         self._sockets = {}
 

@@ -52,7 +52,34 @@ OPERATIONS = {
 """The functions of `client_core` that are methods of Admin, by their modules. A method imports its
 module when it is called, so that a command loads only the messages that it sends."""
 
+WIDER_TYPES = {
+    r"Mapping\[TopicPartition, ": "ByPartition[",
+    r"Mapping\[str, str\]": "Configs",
+    r"(Iterable|Sequence)\[TopicName\]|(?<=\*names: )TopicName": "Topics",
+    r"Iterable\[TopicPartition\]": "Partitions",
+    r"Iterable\[GroupId\]": "Groups",
+    r"Iterable\[BrokerId\]": "Brokers",
+    r"list\[BrokerId\]": "Sequence[BrokerLike]",
+    "TopicName": "TopicLike",
+    "TopicPartition": "PartitionLike",
+    "GroupId": "GroupLike",
+    "BrokerId": "BrokerLike",
+    "(?<=isolation_level: )str": "IsolationLevel",
+}
+"""What a method accepts for each type of its generator. The checks of arguments convert it."""
+
+OLD_NAMES = {
+    "group_id": "OldGroupName",
+    "max_records": "OldLimitName",
+    "num_partitions": "OldTopicArgumentNames",
+    "timeout": "OldTimeoutName",
+}
+"""The class of `kcluster.old_names.renamed` that declares the old name of an argument."""
+
 HEAD = '''"""The methods of {client} that wait. `tests.client.generate` writes this file."""
+
+# The arguments are converted before a method passes them on, which mypy cannot know.
+# mypy: disable-error-code="arg-type"
 
 from __future__ import annotations
 
@@ -62,6 +89,12 @@ from kcluster.client.runners.threads import {runner}
 from kcluster.client.runners.interrupts import checked_and_shielded
 from kcluster.client.{module} import {calls}
 from kcluster.client_core import operations, results
+from kcluster.client_core.argument_types import (
+    BrokerLike, Brokers, ByPartition, Configs, GroupLike, Groups, IsolationLevel, PartitionLike,
+    Partitions, TopicLike, Topics,
+)
+from kcluster.old_names.renamed import {old_names}
+from typing import Unpack
 
 class {client}Methods({calls}, {base}):
 '''
@@ -97,7 +130,7 @@ class Source:
         passed = [arg.arg for arg in signature_arguments.args if arg.arg != "self"]
         passed += [f"*{signature_arguments.vararg.arg}"] if signature_arguments.vararg else []
         passed += [f"{arg.arg}={arg.arg}" for arg in signature_arguments.kwonlyargs]
-        parameters = re.sub(r"^self(, )?", "", ast.unparse(signature_arguments))
+        parameters = _public_parameters(signature_arguments)
         signature = f"(self{parameters and ', '}{parameters}) -> {ast.unparse(result.slice)}"
         signature = re.sub(r"\br\.", "results.", signature)
         package, _, module = self.module.partition(".")
@@ -111,6 +144,19 @@ class Source:
             f"{late if module.endswith('_operations') else ''}"
             f"        return {await_prefix}self._run({call.format(', '.join(passed))})\n"
         )
+
+
+def _public_parameters(arguments: ast.arguments) -> str:
+    """The parameters of a generator without `self`, as its method has them."""
+    text = re.sub(r"^self(, )?", "", ast.unparse(arguments))
+    for narrow, wide in WIDER_TYPES.items():
+        text = re.sub(narrow, wide, text)
+    names = {argument.arg for argument in (*arguments.args, *arguments.kwonlyargs)}
+    if "timeout_ms" in names:
+        text += f"{'' if arguments.kwonlyargs else ', *'}, timeout: float | None = None"
+    for name in names & OLD_NAMES.keys():
+        text += f", **old_names: Unpack[{OLD_NAMES[name]}]"
+    return text
 
 
 def _docstring(function: ast.FunctionDef) -> str:
@@ -162,6 +208,7 @@ def files() -> Iterator[tuple[Path, str]]:
                 runner=runner,
                 base="AsyncRunner" if is_async else runner,
                 imports="\n".join(imports.values()),
+                old_names=", ".join(OLD_NAMES.values()),
             )
             text += "\n".join(
                 at.method(name, call, is_async=is_async) for at, name, call in methods

@@ -152,7 +152,11 @@ SWAPPED = unchecked(Acl, 2, 3, "t", "User:al", "*", Permission.ALLOW, Operation.
     [
         ("create_acls", [[SWAPPED]], "Acl: operation must be AclOperation, not Permission"),
         ("describe_acls", [unchecked(AclFilter, "topic")], "resource must be ResourceType"),
-        ("create_topics", [[unchecked(NewTopic, "w", "3")]], "NewTopic: partitions must be int"),
+        (
+            "create_topics",
+            [[unchecked(NewTopic, "w", "3")]],
+            "NewTopic: num_partitions must be int",
+        ),
         ("create_topics", [unchecked(NewTopic, "w", assignments=[1, 2])], "each item is a list"),
         ("configs", ["g", "groups"], "kind must be one of topic, broker, group"),
         ("alter_configs", ["one", {}, [], "broker"], "name must be the id of a broker"),
@@ -198,8 +202,8 @@ def test_a_consumer_accepts_short_forms_of_positions_and_partitions() -> None:
     consumer.assign("orders", 0, "end")
     consumer.assign("payments", (1, 2), 7)
     assert consumer._core.reader._unresolved_topics == {
-        "orders": ([0], OffsetSpec(OffsetSpecType.END)),
-        "payments": ([1, 2], OffsetSpec(OffsetSpecType.OFFSET, 7)),
+        "orders": [([0], OffsetSpec(OffsetSpecType.END))],
+        "payments": [([1, 2], OffsetSpec(OffsetSpecType.OFFSET, 7))],
     }
     reader = consumer._core.reader
     consumer.resume()
@@ -218,8 +222,8 @@ def test_a_consumer_accepts_short_forms_of_positions_and_partitions() -> None:
 
 def test_a_wrong_name_or_number_of_arguments_is_explained() -> None:
     admin = Admin(NoBroker())
-    with pytest.raises(ArgumentError, match="create_topic has no argument num_partitions; it has"):
-        admin.create_topic("t", num_partitions=3)  # type: ignore[call-arg]
+    with pytest.raises(ArgumentError, match="create_topic has no argument partition_count; it has"):
+        admin.create_topic("t", partition_count=3)  # type: ignore[call-arg]
     with pytest.raises(ArgumentError, match="add_partitions takes 2 arguments by position, not 3"):
         admin.add_partitions("t", 3, 4)  # type: ignore[call-arg]
     with pytest.raises(ArgumentError, match="count must be int, not str '3'"):

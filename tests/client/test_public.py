@@ -14,7 +14,8 @@ from unittest import mock
 
 import pytest
 
-from kcluster import client
+import kcluster
+from kcluster import client, cluster
 from tests.client import generate
 
 EXPORTED = {name: getattr(client, name) for name in dir(client)}
@@ -23,7 +24,7 @@ WITHOUT_CONSTRUCTOR = (client.Delivery, client.Transaction, client.AsyncTransact
 """Programs get these from a producer."""
 
 
-OLD_NAMES = {"beginnings", "ends", "forked", "ids", "led", "placed"}
+OLD_NAMES = {"after_fork_in_child", "beginnings", "do", "ends", "forked", "ids", "led", "placed"}
 """These are other names of methods."""
 
 
@@ -80,12 +81,13 @@ def test_each_public_name_is_a_documented_method_or_property(name: str) -> None:
 
 def test_mocks_have_the_signatures_and_can_be_awaited() -> None:
     consumer = mock.create_autospec(client.Consumer, instance=True)
+    consumer.poll(100, max_records=1)
     consumer.poll(100, limit=1)
     with pytest.raises(TypeError):
-        consumer.poll(timeout=1)
+        consumer.rewind(timeout=1)
     mock.create_autospec(client.Consumer).poll(consumer)
     admin = mock.create_autospec(client.AsyncAdmin, instance=True)
-    asyncio.run(admin.create_topic("orders", partitions=3))
+    asyncio.run(admin.create_topic("orders", num_partitions=3))
     admin.create_topic.assert_awaited_once_with("orders", 3)
 
 
@@ -99,13 +101,20 @@ def test_each_class_in_a_public_signature_or_result_is_exported() -> None:
                 names = EXPORTED | vars(inspect.getmodule(function))
                 parameters = typing.get_type_hints(function, localns=names)
                 hints += [hint for name, hint in parameters.items() if name != "old_names"]
-        own_classes = [cls for cls in classes(hints) if cls.__module__.startswith("kcluster")]
+        own_classes = [
+            cls
+            for cls in classes(hints)
+            if cls.__module__.startswith("kcluster") and typing.Protocol not in cls.__bases__
+        ]
         missing |= {(kind, cls) for cls in own_classes if cls not in EXPORTED.values()}
     assert not missing
 
 
-def test_type_checkers_see_the_same_exports() -> None:
-    module = ast.parse(inspect.getsource(client))
+@pytest.mark.parametrize("package", [kcluster, client, cluster], ids=lambda module: module.__name__)
+def test_type_checkers_see_the_same_exports(package: Any) -> None:
+    module = ast.parse(inspect.getsource(package))
     block = next(statement for statement in module.body if isinstance(statement, ast.If))
     imported = [alias.asname for statement in block.body for alias in statement.names]
-    assert sorted(imported) == sorted(EXPORTED) == sorted(client._MODULES)
+    assert sorted(imported) == sorted(package._MODULES)
+    assert set(imported) <= set(dir(package))
+    assert all(getattr(package, name) is not None for name in imported)

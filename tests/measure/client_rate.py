@@ -25,6 +25,7 @@ from typing import Any
 import pytest
 
 from kcluster.client import Admin, ApiError, Consumer, Producer
+from kcluster.client.producer_base import CompressionName
 from kcluster.world.process_table import cpu_ms
 from tests.support.live.clusters import LiveCluster
 
@@ -39,7 +40,7 @@ class Plan:
     size: int
     keys: int
     partitions: int
-    codec: str
+    codec: CompressionName
 
     def key(self, number: int) -> bytes:
         return b"user-%d" % (number % self.keys)

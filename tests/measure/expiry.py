@@ -21,6 +21,7 @@ from typing import Final
 from kcluster import Cluster
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client import Admin, Consumer, Producer
+from kcluster.client_core.argument_types import IsolationLevel
 from kcluster.errors import ApiError
 
 DAY_S: Final = 86_400
@@ -32,7 +33,7 @@ Wait = Callable[[str, float], None]
 """Lets a share of a limit pass."""
 
 
-def values(bootstrap: str, topic: str, isolation: str = "read_uncommitted") -> list[str]:
+def values(bootstrap: str, topic: str, isolation: IsolationLevel = "read_uncommitted") -> list[str]:
     with Consumer(bootstrap, topic, isolation_level=isolation) as consumer:
         return sorted((record.value or b"").decode() for record in consumer.read_to_end())
 

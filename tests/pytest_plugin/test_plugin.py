@@ -202,3 +202,35 @@ def test_an_unused_plugin_imports_nothing(run: Run, pytester: pytest.Pytester) -
 def test_the_examples_pass(run: Run, pytester: pytest.Pytester, example: str, tests: int) -> None:
     shutil.copytree(EXAMPLES / example, pytester.path, dirs_exist_ok=True)
     run(None).assert_outcomes(passed=tests)
+
+
+def test_the_summary_names_dropped_records_and_a_changed_order(
+    run: Run, pytester: pytest.Pytester
+) -> None:
+    pytester.makepyfile(
+        """
+        def test_close(kcluster):
+            producer = kcluster.producer(linger_ms=60_000)
+            producer.send(kcluster.topic("orders"), "book")
+            producer.close()
+
+        def test_order(kcluster):
+            orders = kcluster.topic("orders", num_partitions=1)
+            orders.send("paid", timestamp_ms=2)
+            orders.send("created", timestamp_ms=1)
+            orders.records()
+        """
+    )
+    result = run(
+        None, "-W", "error::UserWarning", "--log-level", "ERROR", "-o", "kcluster_brokers=1"
+    )
+    result.assert_outcomes(passed=2)
+    result.stdout.fnmatch_lines(
+        [
+            "*= kcluster =*",
+            "Producer.close() has dropped 1 record *close(timeout=10)*",
+            "  in *::test_close",
+            'records() has changed the order of orders-0*order="offset"*',
+            "  in *::test_order",
+        ]
+    )

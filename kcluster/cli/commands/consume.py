@@ -343,9 +343,9 @@ def _read_in_group(transport: Transport, session: ConsumeSession, group: str) ->
     consumer = Consumer(
         transport,
         session.topics,
-        group=group,
+        group_id=group,
         start=session.position,
-        auto_commit=False,
+        enable_auto_commit=False,
         isolation_level=session.isolation.value,
         timeouts=WAIT_FOR_TOPIC,
     )

@@ -183,7 +183,7 @@ def produce(
     sends_at_once = value is not None or is_typed
     settings = ProducerSettings(
         acks=acks.wire_value,
-        compression=Compression[compression.name],
+        compression_type=Compression[compression.name],
         enable_idempotence=idempotence,
         linger_ms=0 if sends_at_once else 5,
         delivery_timeout_ms=delivery_timeout_ms,
@@ -213,7 +213,7 @@ def produce(
         transport_and_errors.open_transport(brokers) as transport,
         produce_input.open_input(file) as stream,
         # Its background thread must not use the transport while that is closed.
-        closing(Producer(transport, settings)) as producer,
+        closing(Producer(transport, settings)._without_notes()) as producer,
     ):
         key_hint = _key_hint(input_format, is_single=value is not None)
         session = ProduceSession(

@@ -88,7 +88,8 @@ def create(
     \b
     kcluster topic create orders -p 6 -r 3 -X retention.ms=60000
     """
-    topic = NewTopic(name, partitions, replicas, parse_settings(config))
+    configs = parse_settings(config)
+    topic = NewTopic(name, partitions, replicas, configs)
     with open_admin(cluster, bootstrap) as admin:
         try:
             [created] = admin.create_topics([topic])
@@ -98,7 +99,7 @@ def create(
                 return
             hint = _creation_hint(admin, topic, error, cluster_hint_options(cluster, bootstrap))
             raise to_usage_error(f"topic {name} was not created", error, hint) from None
-    note_ineffective_configs(topic.configs)
+    note_ineffective_configs(configs)
     count = pluralize(created.partitions, "partition")
     output.success(f"topic {name}: {count}, replication factor {created.replication_factor}")
 
@@ -106,15 +107,16 @@ def create(
 def _creation_hint(admin: Admin, topic: NewTopic, error: ApiError, hint_options: str) -> str:
     """Return the command to try after the cluster has refused to create the topic."""
     name = topic.name
-    partitions = topic.partitions
-    replicas = topic.replicas
+    partitions = topic.num_partitions
+    replicas = topic.replication_factor
+    values = {key: str(value) for key, value in topic.configs.items()}
 
     def suggested_create_command(
         name: str, partitions: int, replicas: int, options: str = ""
     ) -> str:
         counts = {"-p": partitions, "-r": replicas}
         flags = "".join(f" {flag} {count}" for flag, count in counts.items() if count > 0)
-        configs = options or format_config_options(topic.configs)
+        configs = options or format_config_options(values)
         return command_with_name("topic create", name, f"{flags}{configs}{hint_options}")
 
     match error.code:
@@ -132,7 +134,7 @@ def _creation_hint(admin: Admin, topic: NewTopic, error: ApiError, hint_options:
         case ErrorCode.INVALID_TOPIC_EXCEPTION if (valid := re.sub(INVALID, "-", name)) != name:
             return suggested_create_command(valid, partitions, replicas)
         case ErrorCode.INVALID_CONFIG:
-            if options := corrected_options("topic", topic.configs, [], error):
+            if options := corrected_options("topic", values, [], error):
                 return suggested_create_command(name, partitions, replicas, options)
             return "kcluster topic create --help"
     return f"kcluster topic ls{hint_options}"
@@ -158,7 +160,7 @@ def ls(
     """
     with open_admin(cluster, bootstrap) as admin:
         topics = admin.topics(internal=internal)
-        totals = admin.do(topic_totals(topics))
+        totals = admin._do(topic_totals(topics))
         counts = ReplicaCounts(admin)
     rows = [
         {
@@ -396,7 +398,7 @@ def delete(
         names = list(dict.fromkeys(names))
         what = f"topic {names[0]} was" if len(names) == 1 else "the topics were"
         with explain_errors(f"{what} not deleted", f"kcluster topic ls{at}"):
-            errors = admin.do(try_delete_topics(names))
+            errors = admin._do(try_delete_topics(names))
         for name in names:
             if name not in errors:
                 output.success(f"topic {name} deleted")

@@ -126,8 +126,8 @@ class ConsumeSession:
         """Print the records that arrive within this time, and return them."""
         timeout_ms, left = self.next_poll_limits(timeout_ms)
         if left == 0:
-            return consumer.poll(timeout_ms, limit=0)
-        records = consumer.poll(timeout_ms, limit=left, stops_at_end=self.exits_at_end)
+            return consumer.poll(timeout_ms, max_records=0)
+        records = consumer.poll(timeout_ms, max_records=left, stops_at_end=self.exits_at_end)
         deleted = consumer.take_deleted()
         if self.grep is not None and (deleted or (records and sys.stdout.isatty())):
             self.grep.erase_progress()

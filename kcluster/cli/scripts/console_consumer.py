@@ -198,9 +198,9 @@ def _open_consumer(plan: _Plan) -> Consumer:
         plan.config.connect(plan.timeout_ms),
         plan.topics if is_member else (),
         plan.settings,
-        group=plan.group if is_member else None,
+        group_id=plan.group if is_member else None,
         start=plan.start,
-        auto_commit=False,
+        enable_auto_commit=False,
         commit_ms=plan.commit_ms,
         membership=plan.membership,
         timeouts=Timeouts(topic_ms=FOR_EVER_MS),
@@ -217,7 +217,7 @@ def _wait_for_positions(consumer: Consumer) -> None:
     as Java's does. The next member would otherwise begin at their end."""
     until_s = time.monotonic() + POSITIONS_S
     while len(consumer.progress()) < len(consumer.assignment) and time.monotonic() < until_s:
-        consumer.poll(10, limit=0)
+        consumer.poll(10, max_records=0)
 
 
 def _read_formatter(arguments: Arguments) -> Formatter:

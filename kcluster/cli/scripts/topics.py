@@ -132,8 +132,8 @@ def _create(admin: Admin, arguments: Arguments) -> None:
     configs = arguments.pairs("--config")
     topic = NewTopic(
         name=arguments.required("--topic"),
-        partitions=arguments.integer("--partitions") or -1,
-        replicas=arguments.integer("--replication-factor") or -1,
+        num_partitions=arguments.integer("--partitions") or -1,
+        replication_factor=arguments.integer("--replication-factor") or -1,
         configs={name.strip(): value.strip() for name, value in configs.items()},
         assignments=_read_assignment(arguments),
     )
@@ -177,7 +177,7 @@ def _describe(admin: Admin, arguments: Arguments) -> None:
     reassignments = _reassignments(admin)
     # Kafka's script asks for the eligible leaders only by the names of topics.
     names = [] if arguments.has("--topic-id") else [topic.name for topic in topics]
-    eligible = admin.do(replica_operations.eligible_leaders(names))
+    eligible = admin._do(replica_operations.eligible_leaders(names))
     for topic in topics:
         configs = admin.configs(topic.name)
         values = {config.name: config.value for config in configs}

@@ -1,19 +1,41 @@
 """The methods of Admin that wait. `tests.client.generate` writes this file."""
 
+# The arguments are converted before a method passes them on, which mypy cannot know.
+# mypy: disable-error-code="arg-type"
+
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from typing import Unpack
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client.admin_base import AdminBase
 from kcluster.client.runners.interrupts import checked_and_shielded
 from kcluster.client.runners.threads import BlockingRunner
 from kcluster.client_core import operations, results
+from kcluster.client_core.argument_types import (
+    BrokerLike,
+    Brokers,
+    ByPartition,
+    Configs,
+    GroupLike,
+    Groups,
+    IsolationLevel,
+    PartitionLike,
+    Partitions,
+    ResourceName,
+    TopicLike,
+    Topics,
+)
 from kcluster.client_core.operations import (
     LATEST,
     ORDER_MS,
 )
 from kcluster.errors import ApiError
+from kcluster.old_names.renamed import (
+    OldGroupName,
+    OldTopicArgumentNames,
+)
 from kcluster.wire.acl import Acl, AclFilter
 
 
@@ -32,9 +54,7 @@ class AdminMethods(AdminBase, BlockingRunner):
         return self._run(self._run_operation(operations.cluster()))
 
     @checked_and_shielded
-    def topics(
-        self, names: Sequence[str] | None = None, *, internal: bool = False
-    ) -> list[results.Topic]:
+    def topics(self, names: Topics | None = None, *, internal: bool = False) -> list[results.Topic]:
         """Describe all topics, or the topics with these names, sorted by name.
 
         Raises ApiError when one of `names` does not exist. `internal` includes internal topics such
@@ -44,16 +64,19 @@ class AdminMethods(AdminBase, BlockingRunner):
     @checked_and_shielded
     def create_topic(
         self,
-        name: str,
-        partitions: int = -1,
-        replicas: int = -1,
-        configs: Mapping[str, str] | None = None,
+        name: TopicLike,
+        num_partitions: int = -1,
+        replication_factor: int = -1,
+        configs: Configs | None = None,
+        **old_names: Unpack[OldTopicArgumentNames],
     ) -> results.CreatedTopic:
         """Create a topic. -1 stands for the cluster's default.
 
         Raises ApiError, with TOPIC_ALREADY_EXISTS if a topic has this name already."""
         return self._run(
-            self._run_operation(operations.create_topic(name, partitions, replicas, configs))
+            self._run_operation(
+                operations.create_topic(name, num_partitions, replication_factor, configs)
+            )
         )
 
     @checked_and_shielded
@@ -68,7 +91,7 @@ class AdminMethods(AdminBase, BlockingRunner):
         )
 
     @checked_and_shielded
-    def delete_topics(self, *names: str) -> None:
+    def delete_topics(self, *names: Topics) -> None:
         """Delete topics with all their records.
 
         Raises ApiError for the first topic that could not be deleted; others may have been
@@ -77,7 +100,11 @@ class AdminMethods(AdminBase, BlockingRunner):
 
     @checked_and_shielded
     def add_partitions(
-        self, name: str, count: int, *, assignments: Sequence[list[int]] | None = None
+        self,
+        name: TopicLike,
+        count: int,
+        *,
+        assignments: Sequence[Sequence[BrokerLike]] | None = None,
     ) -> None:
         """Raise the number of partitions of a topic to `count`. It can never be lowered.
 
@@ -90,15 +117,16 @@ class AdminMethods(AdminBase, BlockingRunner):
     @checked_and_shielded
     def elect_leaders(
         self,
-        partitions: Iterable[TopicPartition] | None = None,
+        partitions: Partitions | None = None,
         *,
         unclean: bool = False,
         timeout_ms: int = ORDER_MS,
+        timeout: float | None = None,
     ) -> list[results.Election]:
         """Elect the preferred replicas as leaders of these partitions, or of all.
 
         With `unclean`, elect any running replica in partitions without a leader. Records that this
-        replica does not have are lost. `timeout_ms` is how long the election may take."""
+        replica does not have are lost. The timeout is how long the election may take."""
         return self._run(
             self._run_operation(
                 operations.elect_leaders(partitions, unclean=unclean, timeout_ms=timeout_ms)
@@ -107,7 +135,7 @@ class AdminMethods(AdminBase, BlockingRunner):
 
     @checked_and_shielded
     def configs(
-        self, name: str, kind: str = "topic", *, with_synonyms: bool = False
+        self, name: ResourceName, kind: str = "topic", *, with_synonyms: bool = False
     ) -> list[results.Config]:
         """The configs of a topic, or of a broker (`kind="broker"`, `name` is its id) or a group.
 
@@ -120,8 +148,8 @@ class AdminMethods(AdminBase, BlockingRunner):
     @checked_and_shielded
     def alter_configs(
         self,
-        name: str,
-        changes: Mapping[str, str] | None = None,
+        name: ResourceName,
+        changes: Configs | None = None,
         removed: Sequence[str] = (),
         kind: str = "topic",
         *,
@@ -139,16 +167,16 @@ class AdminMethods(AdminBase, BlockingRunner):
         )
 
     @checked_and_shielded
-    def partitions_with_leader(self, partitions: Iterable[TopicPartition]) -> list[TopicPartition]:
+    def partitions_with_leader(self, partitions: Partitions) -> list[TopicPartition]:
         """Return the given partitions that exist and have a leader, sorted."""
         return self._run(self._run_operation(operations.partitions_with_leader(partitions)))
 
     @checked_and_shielded
     def offsets(
         self,
-        partitions: Iterable[TopicPartition],
+        partitions: Partitions,
         at: int = LATEST,
-        isolation_level: str = "read_uncommitted",
+        isolation_level: IsolationLevel = "read_uncommitted",
     ) -> dict[TopicPartition, results.Offset]:
         """Look up an offset in each of these partitions.
 
@@ -160,7 +188,7 @@ class AdminMethods(AdminBase, BlockingRunner):
 
     @checked_and_shielded
     def delete_records(
-        self, before: Mapping[TopicPartition, int], timeout_ms: int = ORDER_MS
+        self, before: ByPartition[int], timeout_ms: int = ORDER_MS, *, timeout: float | None = None
     ) -> dict[TopicPartition, results.Offset | ApiError]:
         """Delete the records before these offsets.
 
@@ -179,16 +207,18 @@ class AdminMethods(AdminBase, BlockingRunner):
         return self._run(self._run_operation(group_operations.groups()))
 
     @checked_and_shielded
-    def describe_group(self, group: str) -> results.Group:
+    def describe_group(
+        self, group_id: GroupLike, **old_names: Unpack[OldGroupName]
+    ) -> results.Group:
         """The state and members of a group. A group that does not exist has the state Dead, as in
         Kafka."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
-        return self._run(self._run_operation(group_operations.describe_group(group)))
+        return self._run(self._run_operation(group_operations.describe_group(group_id)))
 
     @checked_and_shielded
     def describe_groups(
-        self, names: Iterable[str] | None = None, *, with_offsets: bool = True
+        self, names: Groups | None = None, *, with_offsets: bool = True
     ) -> list[results.Group]:
         """Describe all groups, sorted by name, or the groups in `names` that exist, in that order.
 
@@ -201,22 +231,23 @@ class AdminMethods(AdminBase, BlockingRunner):
         )
 
     @checked_and_shielded
-    def delete_group(self, group: str) -> None:
+    def delete_group(self, group_id: GroupLike, **old_names: Unpack[OldGroupName]) -> None:
         """Delete a group and its committed offsets.
 
         Raises ApiError: NON_EMPTY_GROUP while it has members, GROUP_ID_NOT_FOUND if it does not
         exist."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
-        return self._run(self._run_operation(group_operations.delete_group(group)))
+        return self._run(self._run_operation(group_operations.delete_group(group_id)))
 
     @checked_and_shielded
     def committed(
         self,
-        group: str,
-        partitions: Iterable[TopicPartition] | None = None,
+        group_id: GroupLike,
+        partitions: Partitions | None = None,
         *,
         require_stable: bool = False,
+        **old_names: Unpack[OldGroupName],
     ) -> dict[TopicPartition, int]:
         """The offsets that a group has committed, for these partitions or for all.
 
@@ -228,18 +259,19 @@ class AdminMethods(AdminBase, BlockingRunner):
 
         return self._run(
             self._run_operation(
-                group_operations.committed(group, partitions, require_stable=require_stable)
+                group_operations.committed(group_id, partitions, require_stable=require_stable)
             )
         )
 
     @checked_and_shielded
     def commit(
         self,
-        group: str,
-        offsets: Mapping[TopicPartition, int],
+        group_id: GroupLike,
+        offsets: ByPartition[int],
         *,
         share: bool | None = None,
-        metadata: Mapping[TopicPartition, str] | None = None,
+        metadata: ByPartition[str] | None = None,
+        **old_names: Unpack[OldGroupName],
     ) -> None:
         """Commit offsets for a group that has no members. Each is the next offset to read.
 
@@ -251,30 +283,36 @@ class AdminMethods(AdminBase, BlockingRunner):
 
         return self._run(
             self._run_operation(
-                group_operations.commit(group, offsets, share=share, metadata=metadata)
+                group_operations.commit(group_id, offsets, share=share, metadata=metadata)
             )
         )
 
     @checked_and_shielded
-    def delete_offsets(self, group: str, partitions: Iterable[TopicPartition]) -> None:
+    def delete_offsets(
+        self, group_id: GroupLike, partitions: Partitions, **old_names: Unpack[OldGroupName]
+    ) -> None:
         """Delete the committed offsets of these partitions.
 
         Raises ApiError when members of the group are subscribed to their topics. A share group must
         have no members, and `partitions` must have all partitions of their topics."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
-        return self._run(self._run_operation(group_operations.delete_offsets(group, partitions)))
+        return self._run(self._run_operation(group_operations.delete_offsets(group_id, partitions)))
 
     @checked_and_shielded
-    def coordinator(self, group: str) -> int:
+    def coordinator(self, group_id: GroupLike, **old_names: Unpack[OldGroupName]) -> int:
         """The id of the broker that coordinates this group. The group need not exist."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
-        return self._run(self._run_operation(group_operations.coordinator(group)))
+        return self._run(self._run_operation(group_operations.coordinator(group_id)))
 
     @checked_and_shielded
     def remove_members(
-        self, group: str, members: Iterable[str] | None = None, reason: str = ""
+        self,
+        group_id: GroupLike,
+        members: Iterable[str] | None = None,
+        reason: str = "",
+        **old_names: Unpack[OldGroupName],
     ) -> list[str]:
         """Remove members from a group without waiting for their sessions to end, and return their
         member ids. A member that still runs joins again.
@@ -285,7 +323,7 @@ class AdminMethods(AdminBase, BlockingRunner):
         from kcluster.client_core import member_operations  # noqa: PLC0415
 
         return self._run(
-            self._run_operation(member_operations.remove_members(group, members, reason))
+            self._run_operation(member_operations.remove_members(group_id, members, reason))
         )
 
     @checked_and_shielded
@@ -308,7 +346,7 @@ class AdminMethods(AdminBase, BlockingRunner):
 
     @checked_and_shielded
     def open_transactions(
-        self, partitions: Iterable[TopicPartition] | None = None
+        self, partitions: Partitions | None = None
     ) -> list[results.OpenTransaction]:
         """The transactions that are open in the logs of these partitions, or of all that have a
         leader. They are sorted by partition and offset."""
@@ -332,7 +370,7 @@ class AdminMethods(AdminBase, BlockingRunner):
         )
 
     @checked_and_shielded
-    def abort_transaction(self, partition: TopicPartition, first_offset: int) -> None:
+    def abort_transaction(self, partition: PartitionLike, first_offset: int) -> None:
         """End a hanging transaction: write an abort marker for it into the log of the partition.
 
         Raises ApiError with INVALID_TXN_STATE when no transaction begins at this offset, and when
@@ -353,7 +391,7 @@ class AdminMethods(AdminBase, BlockingRunner):
 
     @checked_and_shielded
     def alter_partition_reassignments(
-        self, targets: Mapping[TopicPartition, list[int] | None]
+        self, targets: ByPartition[Sequence[BrokerLike] | None]
     ) -> None:
         """Start to move each partition to these brokers, of which the first is the preferred
         leader. None in place of the brokers cancels the reassignment of a partition.
@@ -368,7 +406,7 @@ class AdminMethods(AdminBase, BlockingRunner):
         )
 
     @checked_and_shielded
-    def unregister_broker(self, broker: int) -> None:
+    def unregister_broker(self, broker: BrokerLike) -> None:
         """Remove a broker that has stopped from the metadata of the cluster.
 
         Raises ApiError with BROKER_ID_NOT_REGISTERED if the cluster has no such broker. A kcluster
@@ -378,7 +416,7 @@ class AdminMethods(AdminBase, BlockingRunner):
         return self._run(self._run_operation(replica_operations.unregister_broker(broker)))
 
     @checked_and_shielded
-    def describe_log_dirs(self, brokers: Iterable[int] | None = None) -> list[results.LogDir]:
+    def describe_log_dirs(self, brokers: Brokers | None = None) -> list[results.LogDir]:
         """The log directories of these brokers, or of all that run, with the sizes of their
         replicas.
 
@@ -407,9 +445,9 @@ class AdminMethods(AdminBase, BlockingRunner):
         return self._run(self._run_operation(security_operations.create_acls(acls)))
 
     @checked_and_shielded
-    def delete_acls(self, filters: Sequence[AclFilter]) -> list[Acl]:
-        """Delete the ACLs that match one of these filters, and return them. `AclFilter()` matches
-        all.
+    def delete_acls(self, filters: Sequence[AclFilter | Acl]) -> list[Acl]:
+        """Delete these ACLs, or those that match these filters, and return them. `AclFilter()`
+        matches all.
 
         Raises ApiError for the first filter or ACL that is refused; others may have been
         deleted."""

@@ -1,32 +1,54 @@
 """The methods of AsyncShareConsumer that wait. `tests.client.generate` writes this file."""
 
+# The arguments are converted before a method passes them on, which mypy cannot know.
+# mypy: disable-error-code="arg-type"
+
 from __future__ import annotations
+
+from typing import Unpack
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client.runners.asyncio import AsyncRunner
 from kcluster.client.runners.interrupts import (
     checked_and_shielded,
 )
-from kcluster.client.share_consumer_base import COMMIT_S, ShareConsumerBase
+from kcluster.client.share_consumer_base import (
+    COMMIT_S,
+    ShareConsumerBase,
+)
 from kcluster.client_core.share_records import AcquiredRecord
 from kcluster.errors import ApiError
+from kcluster.old_names.renamed import (
+    OldLimitName,
+    OldTimeoutName,
+)
 
 
 class AsyncShareConsumerMethods(ShareConsumerBase, AsyncRunner):
     @checked_and_shielded
-    async def poll(self, timeout_ms: float = 500, limit: int | None = None) -> list[AcquiredRecord]:
-        """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`.
+    async def poll(
+        self,
+        timeout_ms: float = 500,
+        max_records: int | None = None,
+        *,
+        timeout: float | None = None,
+        **old_names: Unpack[OldLimitName],
+    ) -> list[AcquiredRecord]:
+        """Return records as soon as there are any, at most `max_records`. Returns [] after
+        `timeout` seconds, or after `timeout_ms`: a number by position is in milliseconds.
 
         Raises ApiError when the group refuses this member, and once for each topic or partition
         that cannot be read and for each damaged batch, which is rejected. In explicit mode, it
         raises UsageError while a record of the last `poll` has no acknowledgement."""
-        return await self._run(self._impl_poll(timeout_ms, limit))
+        return await self._run(self._impl_poll(timeout_ms, max_records))
 
     @checked_and_shielded
-    async def commit(self, timeout_s: float = COMMIT_S) -> dict[TopicPartition, ApiError | None]:
+    async def commit(
+        self, timeout: float = COMMIT_S, **old_names: Unpack[OldTimeoutName]
+    ) -> dict[TopicPartition, ApiError | None]:
         """Send the acknowledgements, and wait for the brokers. In implicit mode, this first accepts
         the records that were returned last.
 
         The result has each partition with acknowledgements since the last `commit`: None if all are
         confirmed, otherwise the first error. Records with an error may be delivered again."""
-        return await self._run(self._impl_commit(timeout_s))
+        return await self._run(self._impl_commit(timeout))

@@ -1,49 +1,69 @@
 """The methods of Consumer that wait. `tests.client.generate` writes this file."""
 
+# The arguments are converted before a method passes them on, which mypy cannot know.
+# mypy: disable-error-code="arg-type"
+
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from typing import Unpack
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client.consumer_base import (
     COMMIT_S,
+    POLL_MS,
     ConsumerBase,
 )
 from kcluster.client.runners.interrupts import (
     checked_and_shielded,
 )
 from kcluster.client.runners.threads import OneThreadAtATimeRunner
+from kcluster.client_core.argument_types import (
+    ByPartition,
+    Partitions,
+)
 from kcluster.client_core.consumer_types import ConsumerRecord
+from kcluster.old_names.renamed import (
+    OldLimitName,
+    OldTimeoutName,
+)
 
 
 class ConsumerMethods(ConsumerBase, OneThreadAtATimeRunner):
     @checked_and_shielded
     def poll(
-        self, timeout_ms: float = 500, limit: int | None = None, *, stops_at_end: bool = False
+        self,
+        timeout_ms: float = POLL_MS,
+        max_records: int | None = None,
+        *,
+        stops_at_end: bool = False,
+        timeout: float | None = None,
+        **old_names: Unpack[OldLimitName],
     ) -> list[ConsumerRecord]:
-        """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`. With
+        """Return records as soon as there are any, at most `max_records`. Returns [] after
+        `timeout` seconds, or after `timeout_ms`: a number by position is in milliseconds. With
         `stops_at_end`, it also returns [] as soon as `is_at_end` is true.
 
         Raises ApiError when the group refuses this member, and once for each topic or partition
         that cannot be read. The other partitions go on, and `seek` continues after damaged
         records."""
-        return self._run(self._impl_poll(timeout_ms, limit, stops_at_end=stops_at_end))
+        return self._run(self._impl_poll(timeout_ms, max_records, stops_at_end=stops_at_end))
 
     @checked_and_shielded
     def commit(
-        self, offsets: Mapping[TopicPartition, int] | None = None, timeout_s: float = COMMIT_S
+        self,
+        offsets: ByPartition[int] | None = None,
+        timeout: float = COMMIT_S,
+        **old_names: Unpack[OldTimeoutName],
     ) -> None:
         """Commit offsets for the group, and return when they are committed.
 
         `offsets` has the next offset to read of each partition. Without `offsets`, this commits the
         positions after all records that `poll` has returned. Raises ApiError when the group
         refuses, for example because a partition now belongs to another member."""
-        return self._run(self._impl_commit(offsets, timeout_s))
+        return self._run(self._impl_commit(offsets, timeout))
 
     @checked_and_shielded
-    def committed(
-        self, partitions: Iterable[TopicPartition] | None = None
-    ) -> dict[TopicPartition, int]:
+    def committed(self, partitions: Partitions | None = None) -> dict[TopicPartition, int]:
         """The offsets that the group has committed, for these partitions or for all.
 
         Each is the next offset to read. Partitions without a committed offset are left out."""
@@ -56,7 +76,7 @@ class ConsumerMethods(ConsumerBase, OneThreadAtATimeRunner):
 
     @checked_and_shielded
     def offsets_for_time(
-        self, timestamp_ms: int, partitions: Iterable[TopicPartition] | None = None
+        self, timestamp_ms: int, partitions: Partitions | None = None
     ) -> dict[TopicPartition, int]:
         """The offset of the first record with this timestamp or a later one, by partition.
 
@@ -64,16 +84,12 @@ class ConsumerMethods(ConsumerBase, OneThreadAtATimeRunner):
         return self._run(self._impl_offsets_for_time(timestamp_ms, partitions))
 
     @checked_and_shielded
-    def beginning_offsets(
-        self, partitions: Iterable[TopicPartition] | None = None
-    ) -> dict[TopicPartition, int]:
+    def beginning_offsets(self, partitions: Partitions | None = None) -> dict[TopicPartition, int]:
         """The log start offset of these partitions, or of the assigned ones."""
         return self._run(self._impl_beginning_offsets(partitions))
 
     @checked_and_shielded
-    def end_offsets(
-        self, partitions: Iterable[TopicPartition] | None = None
-    ) -> dict[TopicPartition, int]:
+    def end_offsets(self, partitions: Partitions | None = None) -> dict[TopicPartition, int]:
         """The end offset of these partitions, or of the assigned ones: one more than the offset of
         the last record that consumers may read."""
         return self._run(self._impl_end_offsets(partitions))

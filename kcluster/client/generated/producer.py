@@ -1,6 +1,11 @@
 """The methods of Producer that wait. `tests.client.generate` writes this file."""
 
+# The arguments are converted before a method passes them on, which mypy cannot know.
+# mypy: disable-error-code="arg-type"
+
 from __future__ import annotations
+
+from typing import Unpack
 
 from kcluster.client.producer_base import (
     CLOSE_S,
@@ -13,20 +18,25 @@ from kcluster.client.runners.threads import BlockingRunner
 from kcluster.client_core.producer import (
     Delivery,
 )
+from kcluster.old_names.renamed import (
+    OldTimeoutName,
+)
 
 
 class ProducerMethods(ProducerBase, BlockingRunner):
     @checked_and_shielded
-    def flush(self, timeout_s: float = CLOSE_S) -> bool:
+    def flush(self, timeout: float = CLOSE_S, **old_names: Unpack[OldTimeoutName]) -> bool:
         """Send all buffered records, and wait until each is acknowledged or has failed.
 
-        Returns False when `timeout_s` was over first."""
-        return self._run(self._impl_flush(timeout_s))
+        Returns False when `timeout` seconds were over first."""
+        return self._run(self._impl_flush(timeout))
 
     @checked_and_shielded
-    def wait(self, delivery: Delivery, timeout_s: float = CLOSE_S) -> Delivery:
+    def wait(
+        self, delivery: Delivery, timeout: float = CLOSE_S, **old_names: Unpack[OldTimeoutName]
+    ) -> Delivery:
         """Wait until this record is acknowledged.
 
-        Raises ApiError when it failed, and REQUEST_TIMED_OUT after `timeout_s`: the record may then
-        have been written or not."""
-        return self._run(self._impl_wait(delivery, timeout_s))
+        Raises ApiError when it failed, and REQUEST_TIMED_OUT after `timeout` seconds: the record
+        may then have been written or not."""
+        return self._run(self._impl_wait(delivery, timeout))

@@ -114,7 +114,8 @@ def defers_interrupts(method: F, arguments: ArgumentChecker | None = None) -> F:
 def checked_and_shielded(method: F) -> F:
     """Decorate a public client method, so that its arguments are checked and Ctrl-C is
     deferred (`defers_interrupts`)."""
-    return defers_interrupts(method, ArgumentChecker(method, method.__name__, has_self=True))
+    name = method.__name__.lstrip("_")
+    return defers_interrupts(method, ArgumentChecker(method, name, has_self=True))
 
 
 def end_interrupt_deferral(result: T, give_back: Callable[[T], None] | None = None) -> T:

@@ -20,6 +20,7 @@ from kcluster.basics.forks import ProcessBound, watch_for_fork
 from kcluster.client.runners import interrupts
 from kcluster.client.runners.driver import ClientStateMachine, Driver, Transport
 from kcluster.client.transport.connect import ConnectionTarget
+from kcluster.errors import ArgumentError
 from kcluster.old_names.renamed import OldForkAliases
 
 if TYPE_CHECKING:
@@ -38,6 +39,9 @@ CALLBACKS: Final = -1.0
 """A waiting method yields this in place of a time, to have the program's pending callbacks run.
 Other threads may use the client meanwhile, and so may the callbacks."""
 
+CLIENT_ID_BYTES_MAX: Final = 2**15 - 1
+"""The header of a request has the length of the client id as an INT16."""
+
 
 class ClientRunner(ProcessBound, OldForkAliases):
     """The base class of all clients: it has a state machine, and the driver that runs it.
@@ -50,10 +54,16 @@ class ClientRunner(ProcessBound, OldForkAliases):
     method is called with each request that a broker does not support."""
 
     def __init__(
-        self, target: ConnectionTarget, make_core: Callable[[list[int]], ClientStateMachine]
+        self,
+        target: ConnectionTarget,
+        make_core: Callable[[list[int]], ClientStateMachine],
+        client_id: str | None = None,
     ) -> None:
         """Connect to the cluster of `target`, and create the state machine with `make_core`, which
         gets the ids of the brokers that can be reached."""
+        if client_id is not None and len(client_id.encode()) > CLIENT_ID_BYTES_MAX:
+            raise ArgumentError(f"client_id must have at most {CLIENT_ID_BYTES_MAX:,} bytes")
+        self._client_id = client_id
         self._target = target
         self._make_core = make_core
         self._initialize(self._connect())
@@ -66,9 +76,20 @@ class ClientRunner(ProcessBound, OldForkAliases):
         self._transport = transport
         unsupported = getattr(self._core, "on_unsupported_request", None)
         self._driver = Driver(self._core, transport, on_unsupported=unsupported)
+        if self._client_id is not None:
+            self._driver.client_id = self._client_id
         self._lock = self._driver.lock
         """The lock that a thread holds while it uses the state machine, and never while it waits
         for something."""
+
+    def __repr__(self) -> str:
+        where = self._target.where
+        place = self._target.cluster or (where if isinstance(where, str | list) else "a cluster")
+        return f"<{type(self).__name__} of {place}{self._repr_details()}>"
+
+    def _repr_details(self) -> str:
+        """Return what `repr` says after the cluster. Subclasses override this."""
+        return ""
 
     def _connect(self) -> Transport:
         raise NotImplementedError
@@ -104,10 +125,10 @@ class ClientRunner(ProcessBound, OldForkAliases):
             raise running.error
         return running.result  # type: ignore[return-value]
 
-    def after_fork_in_child(self) -> None:
+    def _after_fork_in_child(self) -> None:
         """Mark this client as a copy in a forked child process, and close its inherited
         connections. kcluster calls this itself; see `forks.ForkListener`."""
-        super().after_fork_in_child()
+        super()._after_fork_in_child()
         self._driver.close_after_fork()
 
 

@@ -284,10 +284,10 @@ class BlockingRunner(ClientRunner):
 
     # --- child processes
 
-    def after_fork_in_child(self) -> None:
+    def _after_fork_in_child(self) -> None:
         """Mark this client as a copy in a forked child process, close its inherited connections,
         and replace its lock. kcluster calls this itself; see `forks.ForkListener`."""
-        super().after_fork_in_child()
+        super()._after_fork_in_child()
         self._is_usable = False
         self._lock = threading.RLock()
 

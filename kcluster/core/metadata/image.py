@@ -85,6 +85,9 @@ class ClusterImage:
         self.next_offset = 0
         """Exclusive end of the replayed records. The caller of `replay` sets it."""
 
+    def __repr__(self) -> str:
+        return f"<ClusterImage: brokers {sorted(self.brokers)}, topics {sorted(self.topics)}>"
+
     @property
     def history(self) -> LogHistory:
         # Each restore fences all producers, and nothing else does (`restore.py`).

@@ -15,7 +15,9 @@ from kcluster.observe.snapshot import (
     CoordinatorStatus,
     ExternalStatus,
     PartitionStatus,
+    ReplicaRole,
     ReplicaStatus,
+    ServerState,
     SupervisorStatus,
 )
 
@@ -42,7 +44,7 @@ def build_remote_snapshot(
     snapshot = ClusterSnapshot(
         schema=SCHEMA,
         name=name,
-        health="",
+        health="unavailable",  # until `with_health` has looked for problems
         problems=[],
         cluster_id=state.cluster_id or "",
         bootstrap=bootstrap,
@@ -109,6 +111,7 @@ def _replica_status(state: ClusterState, partition: PolledPartition, id: int) ->
             lag=lag,
             size=size,
         )
+    role: ReplicaRole
     if broker is None or not broker.is_listed:
         role = "down"
     elif id in metadata.offline_replicas:
@@ -129,6 +132,7 @@ def _broker_statuses(state: ClusterState, partitions: list[PartitionStatus]) -> 
         sizes = [r.size for r in replicas[id] if r.size is not None]
         lags = [r.lag for r in replicas[id] if r.lag is not None and r.role != "leader"]
         outside_isr = sum(replica.role not in ("leader", "in-sync") for replica in replicas[id])
+        status: ServerState
         if broker.is_listed:
             status = "running"
         elif broker.is_fenced:

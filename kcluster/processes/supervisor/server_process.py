@@ -13,11 +13,12 @@ from __future__ import annotations
 
 import os
 import signal
+from typing import Literal
 
 import msgspec
 
 from kcluster.wire.bus.faults import SetFaults
-from kcluster.wire.bus.servers import ProcessState
+from kcluster.wire.bus.servers import ProcessState, ProcessStateName
 
 BACKOFF_FIRST_MS = 100
 BACKOFF_MAX_MS = 10_000
@@ -36,7 +37,7 @@ class ServerProcess(msgspec.Struct, kw_only=True):
     """A broker, the coordinator or the schema registry, with the state of its current process."""
 
     id: int
-    state: str = "stopped"
+    state: ProcessStateName = "stopped"
     """starting, running, paused, stopped, killed or failed."""
     incarnation: int = 0
     pid: int = 0
@@ -53,9 +54,8 @@ class ServerProcess(msgspec.Struct, kw_only=True):
     process crashes before it is ready, it is started again at once, as a new interpreter."""
     was_ready: bool = False
     """Whether this incarnation has been ready."""
-    commanded_end: str = ""
-    """The state after the process has ended, when a command causes the end: "killed" or "stopped".
-    Empty when no command does."""
+    commanded_end: Literal["", "stopped", "killed"] = ""
+    """The state after the process has ended, when a command causes the end; otherwise empty."""
     ends_silently: bool = False
     """Whether the other processes are not told when this incarnation ends without a clean
     shutdown."""
@@ -113,7 +113,8 @@ class ServerProcess(msgspec.Struct, kw_only=True):
         self.incarnation = incarnation
         self.endpoint = ""
         self._start_failure = self.start_failure if self.state == "failed" else ""
-        self.commanded_end = self.failure = ""
+        self.commanded_end = ""
+        self.failure = ""
         self.was_ready = self.has_stopped_logs = False
         self.faults = None
         self.recovered = None
@@ -122,7 +123,7 @@ class ServerProcess(msgspec.Struct, kw_only=True):
         self.started_ms = now_ms
         self.set_state("starting", wall_ms)
 
-    def set_state(self, state: str, wall_ms: int) -> None:
+    def set_state(self, state: ProcessStateName, wall_ms: int) -> None:
         self.state = state
         self.since_ms = wall_ms
 

@@ -19,7 +19,7 @@ def main(*, commits_first: bool) -> None:
     servers = os.environ["KAFKA_BOOTSTRAP_SERVERS"]
     with (
         Producer(servers) as producer,
-        Consumer(servers, "orders", group="billing", auto_commit=False) as consumer,
+        Consumer(servers, "orders", group_id="billing", enable_auto_commit=False) as consumer,
     ):
         while True:
             if not (orders := [order.value or b"" for order in consumer.poll()]):

@@ -21,7 +21,7 @@ RENEW_S: Final = 5
 def main(name: str, cluster: str) -> None:
     shown_record = None
     with ShareConsumer(
-        cluster=cluster, topics=name, group=name, acknowledgement="explicit", max_records=1
+        cluster=cluster, topics=name, group_id=name, acknowledgement="explicit", max_records=1
     ) as consumer:
         while True:
             for record in consumer.poll():

@@ -16,7 +16,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Final, Unpack
 
 import msgspec
 import psutil
@@ -36,7 +36,7 @@ from kcluster.tools.trials.checker import verdict
 from kcluster.tools.trials.checker.history import Histories, History, Problem
 from kcluster.tools.trials.checker.profile import initial_pace, learn_profile
 from kcluster.tools.trials.checker.scenarios import NAMES, SCENARIOS
-from kcluster.tools.trials.plan import TrialPlan, read_input_file
+from kcluster.tools.trials.plan import TrialOptions, TrialPlan, read_input_file
 from kcluster.tools.trials.printing import report_formats, report_text
 from kcluster.tools.trials.printing.history_file import save_histories
 from kcluster.tools.trials.printing.progress_log import ProgressLog, describe_estimate
@@ -80,7 +80,9 @@ class Interrupted(KeyboardInterrupt):
         self.report = report
 
 
-def run_trials(program: Sequence[str], inputs: Mapping[str, str | Path], **options: Any) -> Report:
+def run_trials(
+    program: Sequence[str], inputs: Mapping[str, str | Path], **options: Unpack[TrialOptions]
+) -> Report:
     """Do what `kcluster test-app` does. `inputs` has a file for each topic that the program reads,
     and `options` are the fields of `TrialPlan`, such as `expect="exactly-once"`. The others are
     `strict`, `fail_on`, `trials`, `lookups`, `outputs` (for `--results`), `last_value`, `ignore`,

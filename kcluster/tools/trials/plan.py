@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 
 import msgspec
 
@@ -35,6 +35,35 @@ RUN_NUMBER: Final = re.compile(r"(?<!\$)\{run\}")
 """The placeholder for the number of a run, in the address of a dependency and in commands."""
 
 EXAMPLE: Final = "kcluster test-app --input in=orders.jsonl -- python app.py"
+
+
+class TrialOptions(TypedDict, total=False):
+    """The fields of `TrialPlan` that have defaults, in the arguments of `run_trials`."""
+
+    expect: Expectation
+    strict: bool
+    fail_on: Sequence[str]
+    trials: Sequence[str]
+    lookups: Mapping[str, str | Path]
+    outputs: Sequence[str]
+    last_value: Sequence[str]
+    ignore: Sequence[str]
+    feed: str
+    state: str
+    reset: str
+    postgres: Sequence[str]
+    dependencies: Sequence[str]
+    http_sinks: Sequence[str]
+    break_command: str
+    repair_command: str
+    topics: Sequence[tuple[str, int, int]]
+    env: Sequence[str]
+    cluster: Mapping[str, Any]
+    timeout: float
+    settle: float
+    refuse_for: float | None
+    jobs: int | None
+    keep: bool
 
 
 class TrialPlan(msgspec.Struct, frozen=True, kw_only=True):

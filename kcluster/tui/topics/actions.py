@@ -359,7 +359,7 @@ def _write_record(
             security=to.security,
             delivery_timeout_ms=WRITE_MS,
             allow_auto_create_topics=False,
-        ) as producer:
+        )._without_notes() as producer:
             delivery = producer.wait(producer.send(topic, value, key, headers, partition=partition))
             if delivery.error is not None:
                 raise delivery.error

@@ -22,7 +22,7 @@ from kcluster.config.releases import LIKE_KAFKA
 from kcluster.errors import UsageError
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.faults import ActiveFault, Fault
-from kcluster.wire.bus.servers import ProcessState
+from kcluster.wire.bus.servers import ProcessState, ProcessStateName
 from kcluster.wire.security import Security
 
 
@@ -339,8 +339,7 @@ class RegistryStatus(msgspec.Struct, frozen=True):
     """The schema registry. The JSON output of `kcluster status` has these fields."""
 
     url: str
-    state: str
-    """starting, running, stopped or failed."""
+    state: ProcessStateName
     pid: int | None = None
     rss: int = 0
     """The resident memory of the process, in bytes."""

@@ -33,7 +33,7 @@ repeats an `Open` that gets no response.
 # Annotations are not postponed here: msgspec would compile each of them when a process starts.
 from collections.abc import Callable, Mapping
 from struct import Struct
-from typing import Final
+from typing import Final, Literal, TypeAlias
 
 import msgspec
 
@@ -48,6 +48,11 @@ from kcluster.wire.bus.snapshot_messages import Seal, Sealed
 # --- shared values ------------------------------------------------------------------------
 
 
+ProcessStateName: TypeAlias = Literal[
+    "starting", "running", "paused", "stopped", "killed", "failed"
+]
+
+
 class ProcessState(msgspec.Struct, frozen=True):
     """The state of a server process, as the supervisor announces it."""
 
@@ -58,8 +63,7 @@ class ProcessState(msgspec.Struct, frozen=True):
     endpoint: str
     """The address of its inbox on the bus. Each incarnation has its own."""
     pid: int
-    state: str
-    """starting, running, paused, stopped, killed or failed."""
+    state: ProcessStateName
     has_silent_end: bool = False
     """Whether this or an earlier incarnation was killed without the other processes being told, and
     no incarnation has been ready since. The bus still follows `state`, but the controller has to

@@ -13,6 +13,7 @@ import psutil
 
 from kcluster.cli.reports.verdict import exit_code
 from kcluster.client import Admin, Consumer, Producer, TopicPartition
+from kcluster.client.consumer_machines import GroupProtocol
 from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan
 from kcluster.wire.bus import control as c
 from tests.support.live.clusters import LiveCluster
@@ -92,11 +93,11 @@ class Rounds:
             admin.delete_records({TopicPartition(topics[0], 0): 1})
             admin.delete_topics(*topics)
 
-    def _read(self, topic: str, group: str, protocol: str) -> set[bytes]:
+    def _read(self, topic: str, group: str, protocol: GroupProtocol) -> set[bytes]:
         """All of the topic, as a member of the group that commits and leaves."""
         read: set[bytes] = set()
         with Consumer(
-            self._cluster.bootstrap, topic, group=group, group_protocol=protocol
+            self._cluster.bootstrap, topic, group_id=group, group_protocol=protocol
         ) as consumer:
             deadline = time.monotonic() + PATIENCE_S
             while len(read) < RECORDS and time.monotonic() < deadline:
@@ -104,7 +105,7 @@ class Rounds:
             consumer.commit()
         return read
 
-    def _read_by_librdkafka(self, topic: str, group: str, protocol: str) -> set[bytes]:
+    def _read_by_librdkafka(self, topic: str, group: str, protocol: GroupProtocol) -> set[bytes]:
         read: set[bytes] = set()
         consumer = confluent_kafka.Consumer(
             {

@@ -6,12 +6,16 @@ import ast
 import enum
 import inspect
 from collections.abc import Iterator
+from types import ModuleType
 from typing import Any
 
 import kcluster
-from kcluster import client, cluster, errors, pytest_plugin
-from kcluster.cluster import asynchronous, chaos, faults
-from kcluster.supervisor_client.client_settings import ClientSettings
+from kcluster import client, errors, pytest_plugin
+from kcluster.client import consumer_machines, producer_base, share_consumer_base
+from kcluster.client_core import argument_types, results
+from kcluster.cluster import faults, process_lookup, topic
+from kcluster.observe import snapshot
+from kcluster.wire.bus import servers
 from tests.support.reference import source
 from tests.support.reference.markdown import fenced, inline, page, prose, table
 from tests.support.reference.source import Member
@@ -22,71 +26,86 @@ This page has the signatures and docstrings of the public names. The guides to \
 use."""
 
 CLUSTER = (
-    cluster.Cluster,
-    cluster.Topic,
-    faults.Faults,
-    faults.InjectedFault,
-    chaos.Chaos,
-    ClientSettings,
+    kcluster.Cluster,
+    kcluster.Topic,
+    kcluster.Partition,
+    kcluster.Faults,
+    kcluster.InjectedFault,
+    kcluster.Chaos,
+    kcluster.ClientSettings,
 )
 CLIENTS = (client.Producer, client.Consumer, client.ShareConsumer, client.Admin)
 """The classes whose methods get headings."""
 
-ASYNC = (asynchronous.AsyncFaults, asynchronous.AsyncInjectedFault)
-"""Classes for asyncio that are not exported, but that `AsyncCluster` returns."""
-
-INTERNAL = {
-    "after_fork_in_child",
-    "begun",
-    "wording",
+ALIASES = {
+    argument_types: (
+        "TopicLike PartitionLike GroupLike BrokerLike Topics Partitions Groups Brokers ResourceName"
+        " Position IsolationLevel Configs KeyOrValue Headers"
+    ),
+    process_lookup: "PartitionOrTopic",
+    faults: "Side",
+    topic: "RecordOrder",
+    producer_base: "Acks CompressionName",
+    consumer_machines: "GroupProtocol OffsetReset",
+    share_consumer_base: "Acknowledgement",
+    results: "GroupState TransactionState",
+    snapshot: "Health ServerState",
+    servers: "ProcessStateName",
 }
-"""Members that have no underscore only because other modules of kcluster use them, or
-once did."""
+"""The names of types that signatures use, by their modules."""
+
+UNLISTED = (kcluster.ClusterImage,)
+"""The members of these classes are kcluster's own state, so the page only names the classes."""
 
 
 def text() -> str:
-    shown = {*CLUSTER, *CLIENTS}
+    shown = {*CLUSTER, *CLIENTS, kcluster.run_trials}
     exported = {
-        module: {name: getattr(module, name) for name in dir(module)}
-        for module in (cluster, client)
+        module: {name: getattr(module, name) for name in sorted(module._MODULES)}
+        for module in (kcluster, client)
     }
-    all_values = [value for names in exported.values() for value in names.values()]
+    all_values = list(dict.fromkeys(v for names in exported.values() for v in names.values()))
     parts = [INTRODUCTION, "## pytest fixtures", *_fixtures()]
 
-    parts += ["## Clusters", _imports("kcluster", kcluster.__all__)]
-    parts.append(
-        "`Faults` and `InjectedFault` are in the module `kcluster.cluster.faults`, and `Chaos` is"
-        " in `kcluster.cluster.chaos`."
-    )
+    parts += ["## Clusters", _imports("kcluster", [cls.__name__ for cls in CLUSTER])]
     for cls in CLUSTER:
         parts += _class(cls)
-    for name in kcluster.__all__:
-        if inspect.isfunction(function := getattr(kcluster, name)):
-            member = _of_module(function.__module__)[name]
-            parts += [f"### {name}", *_function(name, member)]
-        else:
-            assert getattr(kcluster, name) in all_values, name
+    member = _of_module(kcluster.run_trials.__module__)["run_trials"]
+    parts += ["### run_trials", *_function("run_trials", member)]
 
-    parts += ["## Clients", _imports("kcluster.client", [cls.__name__ for cls in CLIENTS])]
+    parts += ["## Clients", _imports("kcluster", [cls.__name__ for cls in CLIENTS])]
     for cls in CLIENTS:
         parts += _class(cls)
 
     parts.append("## asyncio")
-    counterparts = exported[client] | {cls.__name__: cls for cls in CLUSTER}
-    for cls in (*all_values, *ASYNC):
+    counterparts = exported[client] | exported[kcluster]
+    for cls in all_values:
         if _is_class(cls) and cls.__name__.startswith("Async"):
             shown.add(cls)
             parts += _async_class(cls, counterparts[cls.__name__.removeprefix("Async")])
 
     failures = [value for value in all_values if _is_class(value) and issubclass(value, Exception)]
     parts += ["## Errors", *_errors(failures)]
+    shown.update(failures)
+
+    parts.append("## Types of arguments and states")
+    parts.append("\n".join(_aliases()))
 
     for module, names in exported.items():
         parts.append(f"## Further names in {module.__name__}")
         for name, value in names.items():
-            if value not in (*shown, *failures):
+            if value not in shown:
+                shown.add(value)
                 parts += _further(module, name, value)
     return page("Python API", *parts)
+
+
+def _aliases() -> Iterator[str]:
+    for module, names in ALIASES.items():
+        declared = _of_module(module.__name__)
+        for name in names.split():
+            value = ast.unparse(declared[name].node.value).replace("'", '"')
+            yield _item(f"{name} = {value}", declared[name].doc)
 
 
 def _is_class(value: Any) -> bool:
@@ -110,17 +129,8 @@ def _doc(cls: type) -> str:
 
 def _public(cls: type) -> dict[str, Member]:
     return {
-        name: member
-        for name, member in source.members(cls).items()
-        if not name.startswith("_") and name not in INTERNAL and not _is_alias(cls, member)
+        name: member for name, member in source.members(cls).items() if not name.startswith("_")
     }
-
-
-def _is_alias(cls: type, member: Member) -> bool:
-    """Whether it is the former name of a method or a property."""
-    value = getattr(cls, member.name, None)
-    function = value.fget if isinstance(value, property) else value
-    return inspect.isfunction(function) and function.__name__ != member.name
 
 
 def _fixtures() -> Iterator[str]:
@@ -159,7 +169,7 @@ def _function(name: str, member: Member) -> list[str]:
 def _class(cls: type) -> Iterator[str]:
     name = cls.__name__
     yield from (f"### {name}", prose(_doc(cls)))
-    if cls in (cluster.Cluster, *CLIENTS):  # users get the others from these
+    if cls in (kcluster.Cluster, *CLIENTS):  # users get the others from these
         yield from _function(name, source.members(cls)["__init__"])
     public = _public(cls).values()
     if attributes := [_attribute(member) for member in public if not member.is_method]:
@@ -228,10 +238,7 @@ def _async_class(cls: type, blocking: type) -> Iterator[str]:
 
 
 def _errors(exported: list[type]) -> Iterator[str]:
-    yield (
-        "`kcluster.errors` has these exceptions, except `ClusterTimeout`, which is in"
-        " `kcluster.cluster`. `kcluster.client` also exports those that its methods raise."
-    )
+    yield "`kcluster` exports these exceptions."
     classes = {
         base for cls in exported for base in cls.__mro__ if issubclass(base, errors.KclusterError)
     }
@@ -247,11 +254,9 @@ def _errors(exported: list[type]) -> Iterator[str]:
     yield table(("exception", "base", "meaning"), list(below(errors.KclusterError)))
 
 
-def _further(module: Any, name: str, value: Any) -> Iterator[str]:
+def _further(module: ModuleType, name: str, value: Any) -> Iterator[str]:
     """A result, an argument or a constant, in short."""
-    is_taken = name in (cls.__name__ for cls in CLUSTER)
-    heading = f"{module.__name__}.{name}" if is_taken else name
-    yield f"### {heading}"
+    yield f"### {name}"
     if not _is_class(value):
         home = module._MODULES[name]
         alias = _of_module(home)[name]
@@ -268,6 +273,8 @@ def _further(module: Any, name: str, value: Any) -> Iterator[str]:
             )
         else:
             yield f"Members: {', '.join(f'`{member_name}`' for member_name in value.__members__)}."
+    elif value in UNLISTED:
+        yield prose(_doc(value))
     else:
         yield prose(_doc(value))
         yield "\n".join(

@@ -92,7 +92,7 @@ class LoadReader(ClientThread):
         transport = self.target.connect()
         topic = self.generator.topic
         consumer = Consumer(
-            transport, topic, self._consumer_settings, group=group, auto_commit=False
+            transport, topic, self._consumer_settings, group_id=group, enable_auto_commit=False
         )
         try:
             while not self.stops.is_set():

@@ -91,7 +91,8 @@ class WriterThread(ClientThread):
         return self.stops.is_set() or self.is_full
 
     def _create_producer(self) -> Producer:
-        return Producer(self.target.connect(), self.settings, allow_auto_create_topics=False)
+        producer = Producer(self.target.connect(), self.settings, allow_auto_create_topics=False)
+        return producer._without_notes()
 
 
 class NonTransactionalWriter(WriterThread):

@@ -1,4 +1,4 @@
-"""Checks the ranges of times and counts that the methods of `Cluster` get.
+"""Checks the ranges of times and counts that public methods get.
 
 `checks_arguments` has already checked their types.
 """
