@@ -178,7 +178,7 @@ def _to_enum(codes: type[enum.IntEnum], value: Any) -> Any:
     raise _WrongType
 
 
-_PARTITION: Final = _TypeConverter("a partition", _to_partition)
+_PARTITION: Final = _TypeConverter("TopicPartition", _to_partition)
 _HEADER_VALUE: Final = _TypeConverter(
     "bytes, str or None", _to_bytes, frozenset({bytes, types.NoneType})
 )
@@ -191,20 +191,18 @@ _SIMPLE: Final[dict[Any, _TypeConverter]] = {
     tuple[str, int]: _PARTITION,
     argument_types.PartitionObject: _PARTITION,
     argument_types.TopicObject: _TypeConverter(
-        "a topic", partial(_read_property, "_topic_name", str)
+        "Topic", partial(_read_property, "_topic_name", str)
     ),
-    argument_types.GroupObject: _TypeConverter(
-        "a group", partial(_read_property, "_group_id", str)
-    ),
+    argument_types.GroupObject: _TypeConverter("Group", partial(_read_property, "_group_id", str)),
     argument_types.BrokerObject: _TypeConverter(
-        "a broker", partial(_read_property, "_broker_id", int)
+        "Broker", partial(_read_property, "_broker_id", int)
     ),
-    argument_types.ResourceName: _TypeConverter("str, a topic, a broker or a group", _to_resource),
+    argument_types.ResourceName: _TypeConverter("str, Topic, Broker or Group", _to_resource),
     argument_types.KeyOrValue: _TypeConverter(
         "bytes, str, a dict, a list or None", _to_key_or_value, _HEADER_VALUE.plain
     ),
     argument_types.Headers: _TypeConverter(
-        f"a list of a pair (str, {_HEADER_VALUE.words}), or a dict", _to_headers
+        f"a dict, or a list of pairs (str, {_HEADER_VALUE.words})", _to_headers
     ),
     str | float | bool: _TypeConverter("str", _to_config_value, frozenset({str})),
     OffsetSpec: _TypeConverter(
@@ -245,9 +243,7 @@ def _convert_iterable(item_converter: _TypeConverter, value: Any) -> list[Any]:
     """Convert an iterable to a list of converted items. A single value becomes a list of one."""
     if type(value) in item_converter.plain:
         return [value]
-    # A dict with names as keys is more likely a dict of settings than a list of names.
-    has_names = isinstance(value, Mapping) and any(isinstance(key, str) for key in value)
-    if has_names or isinstance(value, str | bytes) or not isinstance(value, Iterable):
+    if isinstance(value, str | bytes | Mapping) or not isinstance(value, Iterable):
         return [item_converter.convert(value)]
     if isinstance(value, tuple):
         with contextlib.suppress(_WrongType):  # The tuple may be one partition.

@@ -72,15 +72,15 @@ class AsyncProducer(AsyncProducerMethods):
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         try:
             if kind is None:
-                self._check_delivered(is_flushed=await self.flush())
+                await self._run(self._deliver_all())
         finally:
             self.close()
 
     @defers_interrupts
     def close(self) -> None:
         """Close the connections. Records that are not acknowledged are dropped, and the logger
-        `kcluster` says how many. Call `await flush()` first to deliver them."""
-        self._close_and_note_drops(
+        `kcluster` says so. This takes no timeout: call `await flush()` first to deliver them."""
+        self._close_and_note_losses(
             "call `await flush()` first, or end an `async with` block normally"
         )
 

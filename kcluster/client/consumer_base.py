@@ -160,6 +160,7 @@ class ConsumerBase(ClientRunner):
         target = ConnectionTarget(bootstrap_servers, cluster, security, user)
         super().__init__(target, make_state_machine, client_id)
         self._subscription = names
+        self._reset_position = position if auto_offset_reset else BEGINNING
         self._on_assigned = on_assigned
         self._on_revoked = on_revoked
         self._on_lost = on_lost
@@ -190,10 +191,13 @@ class ConsumerBase(ClientRunner):
         self,
         topic: TopicLike | Partitions,
         partitions: Iterable[int | PartitionLike] | None = None,
-        start: Position = BEGINNING,
+        start: Position | None = None,
     ) -> None:
         """Read these partitions of a topic, or all of them, beginning at `start`. In place of the
         topic, the first argument can have partitions. Those of earlier calls stay assigned.
+
+        Without `start`, reading begins where `auto_offset_reset` says, by default at the start of
+        the log. Committed offsets do not count.
 
         Raises UsageError for a member of a group, whose partitions are assigned by the group."""
         if self._core.group is not None:
@@ -212,9 +216,10 @@ class ConsumerBase(ClientRunner):
             numbers_by_topic = {topic: None}
         else:
             numbers_by_topic = {topic: [partition_number(topic, item) for item in partitions]}
+        position = cast("OffsetSpec", start or self._reset_position)
         with self._lock_core():
             for name, numbers in numbers_by_topic.items():
-                self._core.reader.assign(name, numbers, cast("OffsetSpec", start), self._now_ms())
+                self._core.reader.assign(name, numbers, position, self._now_ms())
             self._send_soon()
 
     @checked_and_shielded

@@ -135,7 +135,7 @@ class Producer(ProducerMethods):
             return  # The program has closed it, or it belongs to the parent of this process.
         try:
             if kind is None:
-                self._check_delivered(is_flushed=self.flush())
+                self._run(self._deliver_all())
         finally:
             self.close()
 
@@ -145,12 +145,12 @@ class Producer(ProducerMethods):
 
         With `timeout`, this first delivers all records, and raises ApiError if a record has failed
         or is not acknowledged after so many seconds. Without it, records that are not acknowledged
-        are dropped, and the logger `kcluster` says how many."""
+        are dropped, and the logger `kcluster` says so. It also names an unread failure."""
         try:
             if timeout is not None and not (self._is_forked_copy or self._is_closed):
-                self._check_delivered(is_flushed=self.flush(timeout), timeout=timeout)
+                self._run(self._deliver_all(timeout))
         finally:
-            self._close_and_note_drops("call close(timeout=10), or end a `with` block normally")
+            self._close_and_note_losses("call close(timeout=10), or end a `with` block normally")
 
     def transaction(self) -> Transaction:
         """A transaction, for use in a `with` statement.

@@ -16,7 +16,7 @@ from kcluster.client.argument_checks import INT64_MAX, ArgumentChecker, checks_a
 from kcluster.client.notes import log_note
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import defers_interrupts, run_user_callbacks
-from kcluster.client.runners.runner import CALLBACKS, CallTimeout, ClientRunner, Waiting
+from kcluster.client.runners.runner import CALLBACKS, CallTimeout, ClientRunner, Deadline, Waiting
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import BootstrapServers, ConnectionTarget
 from kcluster.client_core.argument_types import (
@@ -118,8 +118,8 @@ class ProducerBase(ClientRunner):
     """The constructor and the methods that Producer and AsyncProducer share."""
 
     _core: ProducerCore
-    _notes_drops = True
-    """Whether the next `close` logs the records that it drops."""
+    _notes_losses = True
+    """Whether the next `close` logs the records that were not written."""
     _aborted_s: float = 0.0
     """The monotonic time at which the last transaction was aborted, or could not begin."""
 
@@ -136,7 +136,7 @@ class ProducerBase(ClientRunner):
         acks: Acks = "all",
         compression_type: CompressionName | Compression | None = None,
         linger_ms: int = DEFAULTS.linger_ms,
-        batch_size: int = DEFAULTS.batch_size,
+        batch_size: int = DEFAULTS.batch_bytes,
         enable_idempotence: bool = True,
         delivery_timeout_ms: int = DEFAULTS.delivery_timeout_ms,
         transactional_id: str | None = None,
@@ -157,10 +157,10 @@ class ProducerBase(ClientRunner):
         new producer aborts the transaction that the previous producer has left open."""
         settings = settings or ProducerSettings(
             acks=_parse_acks(acks),
-            compression_type=_parse_compression(compression_type),
+            compression=_parse_compression(compression_type),
             enable_idempotence=enable_idempotence,
             linger_ms=linger_ms,
-            batch_size=batch_size,
+            batch_bytes=batch_size,
             delivery_timeout_ms=delivery_timeout_ms,
             transactional_id=transactional_id,
             transaction_timeout_ms=transaction_timeout_ms,
@@ -229,13 +229,18 @@ class ProducerBase(ClientRunner):
                     event.is_told = True
                     raise ApiError(event.code, event.message)
 
-    def _check_delivered(self, *, is_flushed: bool, timeout: float = CLOSE_S) -> None:
-        """Raise ApiError at the end of a producer if a record may not have been written.
-        `is_flushed` is the result of `flush` with this timeout."""
-        if not is_flushed:
-            message = f"some records were not acknowledged within {timeout:g} s"
-            raise ApiError(ErrorCode.REQUEST_TIMED_OUT, message)
-        self.raise_failure()
+    def _deliver_all(self, timeout: float = CLOSE_S) -> Waiting[None]:
+        """Flush at the end of a producer, also the records that callbacks send meanwhile. Raises
+        ApiError if a record may not have been written."""
+        deadline = Deadline(timeout * 1000)
+        while (yield from self._impl_flush(deadline.left_ms / 1000)):
+            if not self._core.unfinished_count():
+                self.raise_failure()
+                return
+            if deadline.is_over:
+                break
+        message = f"some records were not acknowledged within {timeout:g} s"
+        raise ApiError(ErrorCode.REQUEST_TIMED_OUT, message)
 
     def _impl_flush(self, timeout: float = CLOSE_S) -> Waiting[bool]:
         """Send all buffered records, and wait until each is acknowledged or has failed.
@@ -274,20 +279,29 @@ class ProducerBase(ClientRunner):
             raise error
         return delivery
 
-    def _close_and_note_drops(self, remedy: str) -> None:
-        """Close the connections, and log the records that this drops. `remedy` says how the
-        program can deliver them."""
+    def _close_and_note_losses(self, remedy: str) -> None:
+        """Close the connections, and log the records that this drops, and a failure that the
+        program has not seen. `remedy` says how the program can deliver them."""
         self._close()
         # The parent of a forked process sends the records of its producer.
-        if self._notes_drops and not self._is_forked_copy:
-            self._notes_drops = False
-            if dropped := self._core.unfinished_count():
+        if not self._notes_losses or self._is_forked_copy:
+            return
+        self._notes_losses = False
+        call = f"{type(self).__name__}.close()"
+        if dropped := self._core.unfinished_count():
+            log_note(
+                f"{call} has dropped {pluralize(dropped, 'record')} that no broker had acknowledged"
+                f" yet. To deliver such records, {remedy}."
+            )
+        for event in self._core.events:
+            if isinstance(event, FailedBatch) and not event.is_told:
                 log_note(
-                    f"{type(self).__name__}.close() has dropped {pluralize(dropped, 'record')} that"
-                    f" no broker had acknowledged yet. To deliver such records, {remedy}."
+                    f"{call} has not raised {event.code.name}, with which records for topic"
+                    f" {event.topic} have failed. To get such errors, call raise_failure() first."
                 )
+                break
 
     def _without_notes(self) -> Self:
-        """Return this producer for kcluster's own code, which reports dropped records itself."""
-        self._notes_drops = False
+        """Return this producer for kcluster's own code, which reports lost records itself."""
+        self._notes_losses = False
         return self

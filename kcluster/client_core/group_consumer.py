@@ -136,8 +136,9 @@ class GroupConsumerCore:
         self._commit_ms = commit_ms
         self._commit_at_ms = 0
         self._gaps_at_ms = 0
-        self._unplaced: set[TopicPartition] = set()
-        """Partitions without a committed offset, whose first position is not known yet."""
+        self._unplaced: dict[TopicPartition, int] = {}
+        """The committed offsets, or -1, of partitions whose first position is not known yet, and is
+        committed if it differs. Otherwise the next member would skip to a later end of the log."""
         self._unprocessed: dict[TopicPartition, int] = {}
         """The offset of the last taken record, for partitions with taken records that are not
         marked as processed."""
@@ -233,6 +234,8 @@ class GroupConsumerCore:
     def seek(self, tp: TopicPartition, start: OffsetSpec) -> None:
         """Continue reading at `start`. Later commits follow the new position, even if it is lower
         than the committed offset."""
+        if self._unplaced.get(tp, -1) >= 0:
+            del self._unplaced[tp]  # Only a reset replaces a committed offset unasked.
         self._on_position_reset(tp)
         self.consumer.seek(tp, start)
 
@@ -332,9 +335,9 @@ class GroupConsumerCore:
         self.offsets.fetch_committed(now_ms)
         self.consumer.send_due_requests(now_ms)
         for tp in [tp for tp in self._unplaced if self.consumer.first_read_offset(tp) >= 0]:
-            self._unplaced.discard(tp)
-            self.offsets.mark_processed(tp, self.consumer.first_read_offset(tp))
-            self._commit_at_ms = now_ms
+            if (first_offset := self.consumer.first_read_offset(tp)) != self._unplaced.pop(tp):
+                self.offsets.mark_processed(tp, first_offset)
+                self._commit_at_ms = now_ms
         if now_ms >= self._gaps_at_ms:
             self._gaps_at_ms = now_ms + GAPS_MS
             self._advance_commits_past_gaps(self.consumer.assignment)
@@ -394,11 +397,13 @@ class GroupConsumerCore:
         is -1."""
         if tp not in self.membership.owned:
             return
+        settings = self.consumer.settings
+        may_be_reset = committed < 0 or settings.out_of_range is OffsetSpecType.END
+        if may_be_reset and settings.commits_positions:
+            self._unplaced[tp] = committed
         if committed >= 0:
             start = OffsetSpec(OffsetSpecType.NEAREST, committed)
         else:
-            if self.consumer.settings.commits_positions:
-                self._unplaced.add(tp)
             start = self.consumer.start_position_for(tp, self._start)
         self.offsets.epochs[tp] = self.consumer.add_partition(tp, start, now_ms, epoch)
 
@@ -422,7 +427,7 @@ class GroupConsumerCore:
         self._advance_commits_past_gaps(partitions)
         self.consumer.remove_partitions(partitions)
         for tp in partitions:
-            self._unplaced.discard(tp)
+            self._unplaced.pop(tp, None)
             self._moved.discard(tp)
             if self._unprocessed.pop(tp, None) is not None:
                 self.taken_away.add(tp)

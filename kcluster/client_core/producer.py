@@ -17,7 +17,7 @@ fails, the transaction can only be aborted, and the producer gives up all record
 yet. See `producer_transactions.py`.
 
 Bounds: `buffer_bytes` of unacknowledged records (the caller waits while `is_full`),
-`delivery_timeout_ms` for each record, and batches of at most `batch_size` unless a single record
+`delivery_timeout_ms` for each record, and batches of at most `batch_bytes` unless a single record
 is larger.
 """
 
@@ -137,7 +137,7 @@ class ProducerCore:
             topic_state = self._topics[topic] = TopicState(
                 self.exchange.track_topic(topic, now_ms),
                 self._random.getrandbits(31),
-                self.settings.batch_size,
+                self.settings.batch_bytes,
                 now_ms,
             )
         delivery = Delivery(None, -1)
@@ -435,7 +435,7 @@ class ProducerCore:
         if batch.payload is None:
             size = state.encode_oldest_batch(
                 self._id.current if self._is_idempotent else NO_PRODUCER,
-                self.settings.compression_type,
+                self.settings.compression,
                 0 if self.transactions is None else TRANSACTIONAL,
             )
             self._topics[state.tp.topic].switch_sticky_partition(state.tp.partition)

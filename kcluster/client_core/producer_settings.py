@@ -18,14 +18,14 @@ class ProducerSettings:
     acks: int = -1
     """Which replicas must store a record before it is acknowledged: -1 all in sync, 1 only the
     leader, 0 none (`acks`)."""
-    compression_type: Compression = Compression.NONE
+    compression: Compression = Compression.NONE
     """The codec of record batches (`compression.type`)."""
     enable_idempotence: bool = True
     """Whether brokers drop repeated batches, so that a retry writes no record twice
     (`enable.idempotence`). Has an effect only with acks=-1."""
     linger_ms: int = 5
     """How long a batch waits for more records (`linger.ms`)."""
-    batch_size: int = 65_536
+    batch_bytes: int = 65_536
     """A batch of this size is sent at once (`batch.size`)."""
     request_bytes: int = 1 << 20
     """Largest size of a request, unless a single batch is larger (`max.request.size`)."""
@@ -47,18 +47,14 @@ class ProducerSettings:
     """How often a batch is sent again after NOT_ENOUGH_REPLICAS. With None, and after other
     retriable errors, only `delivery_timeout_ms` ends the attempts (`retries`)."""
 
-    # These are the old names of fields. Type checkers see them as further arguments.
+    # These are the old names of two fields. Type checkers see them as further arguments.
     if TYPE_CHECKING:
         is_idempotent: bool = True
         delivery_ms: int = 60_000
-        compression: Compression = Compression.NONE
-        batch_bytes: int = 65_536
     else:
         # In Python 3.14, a dataclass with slots needs a function here, and no `attrgetter`.
         is_idempotent = property(lambda self: self.enable_idempotence)
         delivery_ms = property(lambda self: self.delivery_timeout_ms)
-        compression = property(lambda self: self.compression_type)
-        batch_bytes = property(lambda self: self.batch_size)
 
     def __post_init__(self) -> None:
         if self.transactional_id == "":

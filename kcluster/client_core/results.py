@@ -77,6 +77,9 @@ class Partition(msgspec.Struct, frozen=True):
     def _topic_partition(self) -> TopicPartition:
         return TopicPartition(self.topic, self.index)
 
+    def __hash__(self) -> int:
+        return hash(self._topic_partition)
+
 
 class EligibleLeaders(msgspec.Struct, frozen=True):
     """The replicas of a partition outside its ISR that may lead, or could before (KIP-966)."""
@@ -116,7 +119,7 @@ class Topic(msgspec.Struct, frozen=True):
 
 
 @accepts_old_names
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class NewTopic:
     """A topic for `Admin.create_topics`. -1 stands for the cluster's default."""
 
@@ -342,6 +345,10 @@ class GroupOffset(msgspec.Struct, frozen=True):
     client_id: str | None
     deleted: int = 0
     """How many records were deleted before the group had read them. They do not count as lag."""
+
+    @property
+    def _topic_partition(self) -> TopicPartition:
+        return TopicPartition(self.topic, self.partition)
 
 
 class Group(msgspec.Struct, frozen=True):

@@ -14,6 +14,7 @@ from typing import Literal, TypeAlias
 import msgspec
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
+from kcluster.basics.process_ids import COORDINATOR
 from kcluster.observe.held_back import HeldBack
 from kcluster.wire.bus import monitoring
 from kcluster.wire.bus.control import RegistryStatus
@@ -138,6 +139,9 @@ class PartitionStatus(msgspec.Struct, frozen=True, gc=False):
     def _topic_partition(self) -> TopicPartition:
         return self.tp
 
+    def __hash__(self) -> int:
+        return hash(self._topic_partition)
+
 
 class BrokerStatus(msgspec.Struct, frozen=True):
     id: int
@@ -225,6 +229,10 @@ class CoordinatorStatus(msgspec.Struct, frozen=True):
     start_failure: str = ""
     """See `BrokerStatus`."""
     disabling_faults: list[int] = []
+
+    @property
+    def _broker_id(self) -> int:
+        return COORDINATOR
 
 
 class SupervisorStatus(msgspec.Struct, frozen=True):

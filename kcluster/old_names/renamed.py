@@ -222,12 +222,12 @@ def accepts_old_names(dataclass: type[T]) -> type[T]:
     class has a property for each old name of a field."""
     initialize = dataclass.__init__
     fields = list(dataclass.__annotations__)
-    old_names = NEW_NAMES.keys() & vars(dataclass).keys()
+    old_names = (NEW_NAMES.keys() - fields) & vars(dataclass).keys()
 
     @functools.wraps(initialize)
     def init_with_old_names(self: T, *args: Any, **kwargs: Any) -> None:
         if kwargs.keys() > set(fields):  # `replace` gives all fields besides the changed ones
-            replaced = {NEW_NAMES.get(name) for name in kwargs}
+            replaced = {NEW_NAMES[name] for name in kwargs if name in old_names}
             kwargs = {name: value for name, value in kwargs.items() if name not in replaced}
         kwargs = rename_old_arguments(dataclass.__name__, kwargs, old_names, fields[: len(args)])
         initialize(self, *args, **kwargs)

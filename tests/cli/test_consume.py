@@ -31,10 +31,10 @@ class Full:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
 
-    def poll(self, timeout_ms: int, limit: int | None, **_: bool) -> list[int]:
-        assert limit is not None
-        self._clock.now += 0.001 if limit else timeout_ms / 1000
-        return [0] * min(limit, 500)
+    def poll(self, timeout_ms: int, max_records: int | None, **_: bool) -> list[int]:
+        assert max_records is not None
+        self._clock.now += 0.001 if max_records else timeout_ms / 1000
+        return [0] * min(max_records, 500)
 
     def take_deleted(self) -> dict[object, int]:
         return {}

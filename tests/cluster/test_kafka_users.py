@@ -106,6 +106,26 @@ def test_close_with_a_timeout_raises_if_a_record_is_not_delivered(cluster: Clust
         late.send(orders, "later")
 
 
+def test_the_end_of_a_producer_delivers_what_a_callback_sends(cluster: Cluster, logged) -> None:
+    orders = cluster.topic("orders", config={"max.message.bytes": 1000})
+    failed = cluster.topic("failed")
+    with cluster.producer(linger_ms=60_000) as producer:
+        producer.send(
+            orders, b"x" * 2000, on_delivery=lambda d: producer.send(failed, str(d.error))
+        )
+    assert len(failed.records()) == 1
+    assert logged() == []
+
+
+def test_close_names_a_failure_that_nobody_has_read(cluster: Cluster, logged) -> None:
+    producer = cluster.producer()
+    producer.send(cluster.topic("orders", config={"max.message.bytes": 1000}), b"x" * 2000)
+    assert producer.flush()
+    producer.close()
+    [note] = logged()
+    assert "MESSAGE_TOO_LARGE" in note and "raise_failure()" in note
+
+
 def test_close_never_commits_a_transaction(cluster: Cluster) -> None:
     orders = cluster.topic("orders")
     producer = cluster.producer(transactional_id="billing")
@@ -163,7 +183,7 @@ def test_topics_partitions_and_groups_stand_for_their_names(cluster: Cluster) ->
         [described] = admin.topics(orders)
         ends = admin.offsets(described.partitions)
         assert {str(tp): end.offset for tp, end in ends.items()} == {"orders-0": 0, "orders-1": 1}
-        admin.delete_offsets(group, admin.committed(group))
+        admin.delete_offsets(group, admin.describe_groups(group)[0].partitions)
         assert admin.committed(group) == {}
         admin.delete_topics(described)
         assert admin.topics() == []
@@ -185,7 +205,7 @@ def test_an_object_is_not_taken_for_something_else(cluster: Cluster) -> None:
         assert "log.retention.hours" in {config.name for config in admin.configs(broker, "broker")}
         with pytest.raises(ArgumentError, match="must be str or a topic"):
             admin.configs(broker)
-        with pytest.raises(ArgumentError, match="must be str or a group"):
+        with pytest.raises(ArgumentError, match="must be str or Group"):
             admin.delete_group(orders)
     with pytest.raises(ArgumentError, match="must not be empty"):
         cluster.start([])
@@ -253,6 +273,12 @@ def test_auto_offset_reset_applies_to_a_missing_and_to_a_wrong_offset(
             admin.commit("billing", {("orders", 0): committed})
     with cluster.consumer(orders, group_id="billing", auto_offset_reset=reset) as consumer:
         assert values(consumer.read_to_end()) == expected
+    orders.send("c")
+    with cluster.consumer(orders, group_id="billing", auto_offset_reset=reset) as consumer:
+        assert values(consumer.read_to_end()) == [b"c"]
+    with cluster.consumer(auto_offset_reset=reset) as consumer:
+        consumer.assign(orders)
+        assert len(list(consumer.read_to_end())) == (3 if expected else 0)
 
 
 def test_two_names_with_different_values_are_an_error(cluster: Cluster) -> None:

@@ -4,6 +4,7 @@ so a new method is checked without a change here."""
 from __future__ import annotations
 
 import ast
+import contextlib
 import dataclasses
 import inspect
 import re
@@ -123,6 +124,7 @@ OBJECTS: dict[str, tuple[Any, list[Any]]] = {
             TOPIC.partition(1),
             client.PartitionDescription(1, 2, 0, [], [], topic="orders"),
             PartitionStatus("orders", 1, 2, 0, [], [], []),
+            client.GroupOffset("orders", 1, *[None] * 7),
         ],
     ),
     "group": (
@@ -132,7 +134,10 @@ OBJECTS: dict[str, tuple[Any, list[Any]]] = {
             client.GroupListing("billing", "Empty", "", "", 1),
         ],
     ),
-    "broker": (2, [client.Broker(2, "localhost", 1), BROKER_STATUS]),
+    "broker": (
+        2,
+        [client.Broker(2, "localhost", 1), BROKER_STATUS, kcluster.RestartedBroker(2, 0, 0, 0)],
+    ),
 }
 """For each kind, its plain value and the objects that methods return for the same thing."""
 
@@ -187,21 +192,14 @@ def converted(hint: Any, value: Any) -> str:
 
     function.__annotations__ = {"argument": hint}
     checker = ArgumentChecker(function, "function", has_self=False)
-    for argument in (value, [value], [[value]], {value_key(value): 1}, {value_key(value): [1]}):
-        try:
-            return repr(checker.convert_all((argument,), {}))
-        except kcluster.ArgumentError:
-            continue
-    return repr(checker.convert_all(({value_key(value): "text"},), {}))
-
-
-def value_key(value: Any) -> Any:
-    """The value as the key of a dict. A description with lists cannot be one."""
-    try:
-        hash(value)
-    except TypeError:
-        return TP
-    return value
+    arguments = [value, [value], [[value]]]
+    if "ByPartition" in str(hint):
+        arguments = [{value: 1}, {value: [1]}]
+    with contextlib.suppress(kcluster.ArgumentError):
+        return repr(checker.convert_all((arguments[0],), {}))
+    with contextlib.suppress(kcluster.ArgumentError):
+        return repr(checker.convert_all((arguments[1],), {}))
+    return repr(checker.convert_all((arguments[2],), {}))
 
 
 @each_method

@@ -183,7 +183,7 @@ def produce(
     sends_at_once = value is not None or is_typed
     settings = ProducerSettings(
         acks=acks.wire_value,
-        compression_type=Compression[compression.name],
+        compression=Compression[compression.name],
         enable_idempotence=idempotence,
         linger_ms=0 if sends_at_once else 5,
         delivery_timeout_ms=delivery_timeout_ms,

@@ -261,7 +261,7 @@ def _read_plan(arguments: Arguments) -> _Plan:
         is_sync=arguments.has("--sync"),
         max_block_ms=properties.number("max.block.ms", 60_000),
         hashes_keys=not (is_round_robin or ignores_keys),
-        sticky_bytes=0 if is_round_robin else settings.batch_size,
+        sticky_bytes=0 if is_round_robin else settings.batch_bytes,
     )
 
 
@@ -285,10 +285,10 @@ def _read_settings(properties: ClientProperties, codec: Compression) -> Producer
         raise InvalidInput("enable.idempotence=true needs acks=all, and at least one retry")
     return ProducerSettings(
         acks=acks,
-        compression_type=codec,
+        compression=codec,
         enable_idempotence=is_idempotent,
         linger_ms=properties.number("linger.ms", defaults.linger_ms),
-        batch_size=max(1, properties.number("batch.size", 16_384)),
+        batch_bytes=max(1, properties.number("batch.size", 16_384)),
         request_bytes=properties.number("max.request.size", defaults.request_bytes),
         buffer_bytes=properties.number("buffer.memory", BUFFER_BYTES, minimum=1),
         delivery_timeout_ms=properties.number("delivery.timeout.ms", 120_000, minimum=1),

@@ -38,6 +38,10 @@ class RestartedBroker(msgspec.Struct, frozen=True):
     in_sync_ms: float
     """Time from the end of the start until the broker was in the ISR of all its partitions."""
 
+    @property
+    def _broker_id(self) -> int:
+        return self.id
+
 
 def rolling_restart(
     connections: ProcessConnections,

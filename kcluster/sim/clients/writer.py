@@ -98,7 +98,7 @@ class SimTopicWriter(ProducerApplication):
         self._pause_ms = choice([(10, 100), (0, 400), (100, 700)])
         self.settings = ProducerSettings(
             linger_ms=choice([0, 5, 50]),
-            batch_size=choice([150, 65_536]),
+            batch_bytes=choice([150, 65_536]),
             buffer_bytes=choice([200, 1_000]),
             delivery_ms=choice([1_000, 5_000, 60_000]),
             request_ms=REQUEST_MS,

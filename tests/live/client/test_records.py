@@ -256,7 +256,7 @@ def test_wrong_use_is_told(way: Way) -> None:
     assert missing.value.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     with pytest.raises(UsageError, match="acks cannot be"):
         Producer(**way.where, acks="some")
-    with pytest.raises(UsageError, match="compression cannot be"):
+    with pytest.raises(UsageError, match="compression_type cannot be"):
         Producer(**way.where, compression="best")
     with pytest.raises(UsageError, match="either bootstrap addresses or the name"):
         Producer()
