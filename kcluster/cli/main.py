@@ -89,7 +89,10 @@ def run(arguments: list[str], root_cache: dict[str, Any] | None = None) -> int:
             code = _run_script(script, arguments[1:])
         else:
             roots = {} if root_cache is None else root_cache
-            code = _run_command(command, arguments, program, roots)
+            result = _run_command(command, arguments, program, roots)
+            if isinstance(result, list):
+                return run(["--debug", *result] if is_debug else result, roots)
+            code = result
         sys.stdout.flush()
         return code
     except KclusterError as refused:
@@ -179,7 +182,9 @@ def _split_off_program(command: str, arguments: list[str]) -> tuple[list[str], l
 
 def _run_command(
     command: str, arguments: list[str], program: list[str], root_cache: dict[str, Any]
-) -> int:
+) -> int | list[str]:
+    """Run one of kcluster's own commands, and return its exit code. If the command line has the
+    exact spelling of another tool, run nothing, and return the line in kcluster's spelling."""
     from kcluster.cli.framework import about
 
     if arguments in (["-h"], ["--help"]):
@@ -210,8 +215,10 @@ def _run_command(
         defaults = _config_defaults(root, command, arguments)
         result = root(args=words, prog_name="kcluster", standalone_mode=False, default_map=defaults)
     except ClickException as problem:
-        from kcluster.cli.framework import output
+        from kcluster.cli.framework import output, spellings
 
+        if (own := spellings.exact_spelling(arguments)) != arguments:
+            return [*own, *program]
         if type(problem).__name__ == "NoArgsIsHelpError":  # its message is the help of a group
             sys.stderr.write(f"{problem.format_message()}\n")
         else:

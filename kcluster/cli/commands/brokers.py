@@ -166,7 +166,7 @@ def pause_broker(
 
 
 @app.command(name="resume-broker")
-@traits(needs_one_of=SELECTORS, example="2")
+@traits(needs_one_of=SELECTORS, example="--all")
 def resume_broker(
     context: typer.Context,
     ids: Ids = None,

@@ -25,7 +25,8 @@ about                  has the texts of `kcluster --help` and `kcluster version`
 output                 prints data to standard output, and notes and errors to standard error
 printer                prints the result of a command as text or as JSON
 table                  lays out a table without importing rich
+spellings              rewrites the commands and options of other tools as ours
 suggest                corrects wrong command lines
-other_tool_commands    maps the commands and options of other tools to ours
+other_tool_commands    has the tables of these spellings
 completion_candidates  finds what a shell offers for completion
 """

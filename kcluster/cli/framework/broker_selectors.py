@@ -13,6 +13,7 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.cli.framework.options import parse_partition, parse_process_ids
 from kcluster.cli.framework.parameters import argument, shared_option
+from kcluster.cli.framework.traits import traits_of
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.supervisor_client.control import ControlClient
 
@@ -52,6 +53,8 @@ class BrokerSelection:
 
     command: str
     """The name of the command."""
+    example: str
+    """The selector that the hint for a line without one has."""
     ids: list[str] | None
     coordinator: bool
     all: bool
@@ -63,12 +66,15 @@ class BrokerSelection:
     def of_command(cls, context: typer.Context) -> BrokerSelection:
         """Return the selectors of a command that has all the parameters in `SELECTORS`."""
         selectors = {name: context.params[name] for name in SELECTORS}
-        return cls(command=str(context.command.name), **selectors)
+        example = traits_of(context.command).example
+        return cls(command=str(context.command.name), example=example, **selectors)
 
     def __post_init__(self) -> None:
         has_partition = self.leader_partition is not None or self.followers_partition is not None
         has_other_selector = self.coordinator or self.all or self.random_one or has_partition
-        require_broker_ids(self.ids, self.command, has_other_selector=has_other_selector)
+        require_broker_ids(
+            self.ids, self.command, self.example, has_other_selector=has_other_selector
+        )
 
     @property
     def leader_partition(self) -> TopicPartition | None:
@@ -119,17 +125,19 @@ class BrokerSelection:
 
 
 def require_broker_ids(
-    ids: list[str] | None, command: str, *, has_other_selector: bool = False
+    ids: list[str] | None, command: str, example: str = "2", *, has_other_selector: bool = False
 ) -> None:
     """Raise UsageError when no id is given, or when one is not valid.
 
     `has_other_selector` says that another option selects a broker, so that no id is needed.
-    `command` is the name of the command.
+    `command` is the name of the command, and `example` the selector for the hint.
     """
     parse_process_ids(ids, ())
     if not ids and not has_other_selector:
         why = "no id was given"
-        raise InvalidInput(f"{command} needs the id of a broker", why, f"kcluster {command} 2")
+        raise InvalidInput(
+            f"{command} needs the id of a broker", why, f"kcluster {command} {example}"
+        )
 
 
 def all_broker_ids(control: ControlClient) -> list[int]:

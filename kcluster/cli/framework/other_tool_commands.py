@@ -1,6 +1,7 @@
 """Maps the commands of rpk, and the options of rpk and Kafka's scripts, to kcluster's.
 
-`suggest` uses these tables to propose a command when one is mistyped. They have only common words.
+An entry that is marked as `Exact` runs; see `spellings`. The others are guesses, with which
+`suggest` proposes a command. The tables have only common words.
 Kafka's options are those of Apache Kafka 4
 (https://kafka.apache.org/documentation/#basic_ops). The commands of rpk come from
 https://docs.redpanda.com/current/reference/rpk/.
@@ -10,29 +11,42 @@ from __future__ import annotations
 
 from typing import Final
 
-WORDS: Final = {
+
+class Exact(str):
+    """What a spelling means if it has no other meaning, here and in the tools that it comes from.
+    A spelling that deletes, kills or skips a question is never exact."""
+
+
+WORDS: Final[dict[str, str]] = {
     # clusters
+    **dict.fromkeys(("ps", "clusters", "cluster list", "cluster ls"), Exact("ls")),
+    **dict.fromkeys(("cluster info", "cluster health", "cluster status"), Exact("status")),
+    "health": Exact("status"), "ui": Exact("top"), "tui": Exact("top"), "simulate": Exact("sim"),
     "start": "up", "init": "up", "create": "up", "create cluster": "up", "cluster start": "up",
     "container start": "up", "stop": "down", "shutdown": "down", "cluster stop": "down",
     "container stop": "down", "destroy": "purge", "container purge": "purge",
-    "delete cluster": "purge", "cluster delete": "purge", "ps": "ls",
-    "clusters": "ls", "cluster list": "ls", "info": "status", "health": "status",
-    "describe": "status", "cluster": "status", "cluster info": "status", "ui": "top", "tui": "top",
-    "cluster health": "status", "cluster status": "status", "simulate": "sim",
+    "delete cluster": "purge", "cluster delete": "purge", "info": "status",
+    "describe": "status", "cluster": "status",
     # brokers
-    "brokers": "status", "broker": "status", "broker ls": "status", "broker list": "status",
-    "kill": "kill-broker", "decommission": "remove-broker", "rebalance": "reassign",
-    # records
-    "send": "produce", "publish": "produce", "write": "produce", "topic produce": "produce",
-    "read": "consume", "tail": "consume", "topic consume": "consume",
+    **dict.fromkeys(("brokers", "broker ls", "broker list"), Exact("status")),
+    "broker": "status", "kill": "kill-broker", "decommission": "remove-broker",
+    "rebalance": "reassign",
+    # records; rpk reads a topic from its start
+    **dict.fromkeys(("send", "publish", "topic produce"), Exact("produce")),
+    "write": "produce", "tail": "consume", "read": "consume --from start",
+    "topic consume": "consume --from start",
     # groups of commands
-    "topics": "topic ls", "topic update": "topic alter", "topic add-partitions": "topic alter",
-    "topic alter-config": "topic config", "topic truncate": "topic trim",
-    "topic purge": "topic trim", "topic set": "topic config", "offsets": "topic offsets",
-    "quota delete": "quota unset", "quota rm": "quota unset", "quota remove": "quota unset",
-    "lag": "group ls", "group lag": "group describe", "config list": "config show",
-    "group seek": "group reset", "transactions": "transaction ls", "txn": "transaction ls",
-    "users": "user ls", "acls": "acl ls", "quotas": "quota ls", "perf": "bench produce",
+    **dict.fromkeys(("groups ls", "groups list", "lag"), Exact("group ls")),
+    "topics": Exact("topic ls"), "groups describe": Exact("group describe"),
+    "transactions": Exact("transaction ls"), "txn": Exact("transaction ls"),
+    "users": Exact("user ls"), "acls": Exact("acl ls"), "quotas": Exact("quota ls"),
+    "schemas": Exact("schema ls"), "snapshots": Exact("snapshot ls"), "faults": Exact("fault ls"),
+    "topic alter-config": Exact("topic config"), "group lag": Exact("group describe"),
+    "config list": Exact("config show"), "snapshot create": Exact("snapshot save"),
+    "topic update": "topic alter", "topic add-partitions": "topic alter",
+    "topic truncate": "topic trim", "topic purge": "topic trim", "topic set": "topic config",
+    "offsets": "topic offsets", "quota delete": "quota unset", "quota rm": "quota unset",
+    "quota remove": "quota unset", "group seek": "group reset", "perf": "bench produce",
     "clean": "topic cleanup", "topic delete-records": "topic trim",
     "topic unset": "topic config", "group unset": "group config",
     "schema compatibility-level": "schema config",
@@ -51,36 +65,54 @@ VERBS: Final = (
     DELETE,
     {"describe", "show", "info", "get"},
 )
-"""Sets of synonyms for subcommands. A suggestion takes the synonym that exists as a subcommand:
+"""Sets of exact synonyms for subcommands. The synonym that exists as a subcommand is meant:
 `user new` means `user add`."""
 
 PREFIXES: Final = ("kafka", "rpk", "security")
 """Words that other tools have before a command, as in `rpk security user create`."""
 
-OPTIONS: Final = {
-    "--bootstrap-server": "--bootstrap", "--bootstrap-servers": "--bootstrap",
-    "--broker-list": "--bootstrap", "--brokers": "--bootstrap", "--broker": "--bootstrap",
-    "--from-beginning": "--from start", "--offset": "--from", "--max-messages": "--count",
-    "--num": "--count", "--limit": "--count", "--force": "--yes", "--yes": "", "-y": "",
+ARGUMENT: Final = Exact("NAME")
+"""The option's value is an argument in kcluster: `--topic orders` becomes `orders`."""
+
+OPTIONS: Final[dict[str, str]] = {
+    # connections
+    **dict.fromkeys(
+        ("--bootstrap-server", "--bootstrap-servers", "--broker-list"), Exact("--bootstrap")
+    ),
+    "--command-config": Exact("--client-config"), "--username": Exact("--user"),
+    "--brokers": "--bootstrap", "--broker": "--bootstrap", "--name": "--cluster",
+    "--producer.config": "--client-config", "--consumer.config": "--client-config",
+    # output
+    "--json": Exact("--output json"), "--format": Exact("--output"), "--tail": Exact("--lines"),
+    "ls -a": Exact(""), "ls --all": Exact(""), "status --follow": Exact("--watch"),
+    # names
+    **{
+        f"{command} {flag}": ARGUMENT
+        for command in ("produce", "consume", "topic", "events", "segments", "why")
+        for flag in ("--topic", "-t")
+    },
+    "group --group": ARGUMENT, "group -g": ARGUMENT, "topic --name": ARGUMENT,
+    "transaction --transactional-id": ARGUMENT,
+    # records
+    "consume --from-beginning": Exact("--from start"), "consume --follow": Exact(""),
+    **dict.fromkeys(("--max-messages", "--num", "--limit"), Exact("--count")),
+    "consume --group-id": Exact("--group"), "--key-separator": Exact("--key-delimiter"),
+    "consume --offset": "--from",
+    # topics and groups
+    **dict.fromkeys(("topic --config", "topic --topic-config", "topic --set"), Exact("-X")),
+    "--replication-factor": Exact("--replicas"), "load --replicas": Exact("-r"),
+    "load --replication-factor": Exact("-r"), "bench --replicas": Exact("-r"),
+    "bench --replication-factor": Exact("-r"),
     "--config": "-X", "--set": "-X", "--add-config": "-X", "--topic-config": "-X",
-    "--nodes": "--brokers", "--replicas": "-r", "--replication-factor": "-r",
-    "--format": "--output", "--json": "--output json", "--name": "--cluster",
-    "--background": "--detach", "--daemon": "--detach", "--data-dir": "--dir",
     "--to-earliest": "--to earliest", "--to-latest": "--to latest", "--to-offset": "--to",
-    "--shift-by": "--shift", "--execute": "", "--tail": "--follow", "--username": "--user",
-    "--command-config": "--client-config", "--producer.config": "--client-config",
-    "--consumer.config": "--client-config",
+    "--shift-by": "--shift", "--execute": "", "--force": "--yes", "--yes": "", "-y": "",
+    # clusters
+    "--nodes": Exact("--brokers"), "--data-dir": Exact("--dir"), "up --name": Exact("--cluster"),
+    "--background": Exact("--detach"), "--daemon": Exact("--detach"),
 }  # fmt: skip
-"""The kcluster option to suggest for each option of another tool, if the command has no option of
-that name. "" means that the option can be left out, because kcluster always behaves like that."""
-
-POSITIONS: Final = {
-    **dict.fromkeys(("produce", "consume", "topic"), ("--topic", "-t")),
-    "group": ("--group", "-g"),
-    "transaction": ("--transactional-id",),
-}
-"""Options whose value is an argument in kcluster: `--topic orders` becomes `orders`."""
-
+"""The kcluster option for each option of another tool, if the command has no option of that name.
+"" means that the option can be left out, because kcluster always behaves like that. An entry that
+begins with a command or a group is only for that one, and has precedence."""
 
 DELETING_OPTIONS: Final = frozenset({"--fresh", "--ephemeral", "--power-loss", "--pause-followers"})
 """Options with which a command deletes or loses records."""

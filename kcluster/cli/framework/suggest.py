@@ -27,30 +27,28 @@ from kcluster.basics.command_hints import COMMANDS, CONNECTION_OPTIONS, resolve_
 from kcluster.cli.framework import command_loader
 from kcluster.cli.framework.options import parse_process_ids
 from kcluster.cli.framework.other_tool_commands import (
+    ARGUMENT,
     CONFIRMING,
     DELETE,
-    DELETING_OPTIONS,
-    OPTIONS,
-    POSITIONS,
     PREFIXES,
-    VERBS,
     WORDS,
 )
 from kcluster.cli.framework.parameters import ClickException
+from kcluster.cli.framework.spellings import (
+    SIMILARITY_MIN,
+    Words,
+    find_words,
+    guess_option,
+    subcommand_for_synonym,
+    translate_options,
+    verb_after_noun,
+)
 from kcluster.cli.framework.traits import CommandTraits, traits_of
 from kcluster.errors import InvalidInput, UsageError
-
-SIMILARITY_MIN = 0.7
-"""Names with at least this `difflib` ratio count as misspellings of each other."""
-
-WORDS_MAX = 2
-"""The maximum number of words in another tool's command, as the table `WORDS` lists them."""
 
 BROKER_COMMANDS = {"up": "start-broker", "down": "stop-broker", "purge": "remove-broker"}
 """The broker command to suggest when the user gives a broker id to a cluster command, as in `stop
 2`."""
-
-Words = list[str]
 
 
 class CommandCandidate(NamedTuple):
@@ -106,11 +104,18 @@ class CommandTree(NamedTuple):
             return False
         try:
             params = command.make_context(command.name, rest).params
-            parse_process_ids(params.get("ids") or params.get("id", "").split(), ())
+            parse_process_ids(params.get("ids") or str(params.get("id") or "").split(), ())
         except (ClickException, UsageError):
             return False
         needed = traits_of(command).needs_one_of
         return not needed or any(params[name] for name in needed)
+
+    def with_guessed_options(self, name: Words, words: Words) -> Words:
+        """Return the words after the name of a command, with the options that may be meant."""
+        command = self.find(name).command
+        if hasattr(command, "commands"):
+            return words
+        return translate_options(name, words, command, guess_option)
 
     def best_suggestion(self, candidates: Sequence[CommandCandidate]) -> Words:
         """Return the first valid candidate, if necessary with renamed options or example arguments.
@@ -118,7 +123,7 @@ class CommandTree(NamedTuple):
         If no candidate is valid, return the command line for the help of the first candidate.
         """
         for name, rest, tail in candidates:
-            corrected = translate_options(tail, self.find(name).command)
+            corrected = self.with_guessed_options(name, tail)
             example = self.traits(name).example.split()
             for options in (tail, corrected, [*corrected, *example]):
                 is_named = rest or options or not self.traits(name).deletes
@@ -191,23 +196,21 @@ def _guess_commands(typed: Words, tail: Words, commands: CommandTree) -> Iterato
         name = ["remove-broker"] if _are_broker_ids(typed[1:]) else ["topic", "delete"]
         yield CommandCandidate(name, typed[1:], tail if len(typed) == 2 else ["--help"])
         return
-    for count in range(min(WORDS_MAX, len(typed)), 0, -1):
-        target = WORDS.get(" ".join(typed[:count]).lower())
-        if target is None:
-            continue
-        rest = typed[count:]
+    target, rest = find_words(typed)
+    if target is not None:
         if rest and target.endswith(" ls"):  # `topics create`: the word stands for the group
             yield from _guess_commands([*target.split()[:-1], *rest], tail, commands)
             return
         if _are_broker_ids(rest):
             target = BROKER_COMMANDS.get(target, target)
-        yield CommandCandidate(target.split(), rest, tail)
-        if count == 1 and not commands.traits(target.split()).deletes:  # `describe orders`
+        _, name, options = commands.find(target.split())
+        yield CommandCandidate(name, rest, [*options, *tail])
+        if len(rest) == len(typed) - 1 and not commands.traits(name).deletes:  # `describe orders`
             for kind in ("topic", "group"):
-                verb = _subcommand_for_synonym(typed[0], commands.root.commands[kind])
+                verb = subcommand_for_synonym(typed[0], commands.root.commands[kind])
                 yield CommandCandidate([kind, verb], rest, tail)
         return
-    word = _subcommand_for_synonym(below[0].lower(), command) if below else ""
+    word = subcommand_for_synonym(below[0].lower(), command) if below else ""
     if similar := _closest_name(word, command.commands):
         # `group delete-offsets billing` is similar to `group delete billing`, but asks for less.
         is_unsafe = similar != word and commands.traits([*group, similar]).deletes
@@ -222,19 +225,7 @@ def _reorder_verb_and_noun(typed: Words) -> Words:
     match typed:
         case ["broker", verb, *rest] | [verb, "broker", *rest] if f"{verb}-broker" in COMMANDS:
             return [f"{verb}-broker", *rest]
-    split_words = [*typed[0].split("-"), *typed[1:]] if typed else []
-    match split_words:
-        case [verb, noun, *rest] if any(verb in verbs for verbs in VERBS):
-            group = noun.removesuffix("s")
-            if group in COMMANDS and COMMANDS[group].is_group:
-                return [group, verb, *rest]
-    return typed
-
-
-def _subcommand_for_synonym(word: str, group: Any) -> str:
-    """Return the command of a group that means the same as `word`, or else the word itself."""
-    same = next((verbs for verbs in VERBS if word in verbs), set())
-    return next((name for name in group.commands if name in same), word)
+    return verb_after_noun(typed)
 
 
 def _are_cluster_names(words: Words) -> bool:
@@ -258,29 +249,6 @@ def _closest_name(word: str, names: Collection[str]) -> str | None:
     if near and len(word) > 2:
         return near[0]
     return None
-
-
-def _positional_options(name: Words) -> tuple[str, ...]:
-    """Return the options of other tools whose value is a positional argument of this command."""
-    if not name or name[-1] == "ls":
-        return ()
-    return POSITIONS.get(name[0], ())
-
-
-def _options_to_arguments(name: Words, tail: Words) -> CommandCandidate:
-    """Return the command line with the values of options such as `--topic` turned into
-    arguments."""
-    positions = _positional_options(name)
-    rest: Words = []
-    others: Words = []
-    words = iter(tail)
-    for word in words:
-        flag, equals, value = word.partition("=")
-        if flag in positions:
-            rest += [value] if equals else itertools.islice(words, 1)
-        else:
-            others.append(word)
-    return CommandCandidate(name, rest, others)
 
 
 def extra_argument_error(arguments: Sequence[str]) -> UsageError | None:
@@ -319,23 +287,18 @@ def unknown_option_error(option: str, arguments: Sequence[str], context: Any) ->
         return refuse(why, _without_auth_options(arguments, command))
     commands = CommandTree(command_loader.cached_commands())
     _, name, rest = commands.find(list(arguments))
-    if option in _positional_options(name):
-        line = commands.best_suggestion([_options_to_arguments(name, rest)])
-        return refuse("the name is an argument here", line)
     if option in CONFIRMING and any(param.name == "confirm" for param in command.params):
         why = "--confirm with the name answers the question here"
         return refuse(why, _with_confirm_option(name, rest, context))
-    own_name = _equivalent_option(option, command)
+    own_name = guess_option(name, option, command)
     if own_name is None:
         return None
-    line = translate_options(list(arguments), command)
-    if not commands.accepts(line):
-        _, names, options = _options_to_arguments(name, rest)
-        line = [*name, *names, *translate_options(options, command)]
+    line = [*name, *commands.with_guessed_options(name, rest)]
     if not commands.accepts(line):
         line = [*name, "--help"]
-    called = f"it is called {own_name!r} here" if own_name else "it is not needed here"
-    return refuse(called, line)
+    if own_name == ARGUMENT:
+        return refuse("the name is an argument here", line)
+    return refuse(f"it is called {own_name!r} here" if own_name else "it is not needed here", line)
 
 
 def _with_confirm_option(name: Words, rest: Words, context: Any) -> Words:
@@ -360,35 +323,6 @@ def _without_auth_options(words: Sequence[str], command: Any) -> Words:
         for before, word in zip(["", *words], words, strict=False)
         if word.partition("=")[0] not in left_out and before not in with_value
     ]
-
-
-def translate_options(words: Words, command: Any) -> Words:
-    """Replace options that the command does not have by its own names for them."""
-    flags = {flag for param in command.params for flag in param.opts}
-    line: Words = []
-    for word in words:
-        name, equals, value = word.partition("=")
-        is_unknown = name[:1] == "-" and name not in flags
-        own_name = _equivalent_option(name, command) if is_unknown else None
-        if own_name is None:
-            line.append(word)
-        else:
-            line += [*own_name.split(), *([value] if equals and own_name else [])]
-    return line
-
-
-def _equivalent_option(option: str, command: Any) -> str | None:
-    """Return the command's own name for an option that it does not have.
-
-    "" means that the option can be left out, None that no option is similar.
-    """
-    flags = [flag for param in command.params for flag in param.opts]
-    other = OPTIONS.get(option)
-    if other is not None and (not other or other.split()[0] in flags):
-        return other
-    long = [flag for flag in flags if flag.startswith("--") and flag not in DELETING_OPTIONS]
-    near = difflib.get_close_matches(option, long, 1, SIMILARITY_MIN)
-    return near[0] if near and option.startswith("--") else None
 
 
 def misused_c_option_error(arguments: Sequence[str], value: str) -> UsageError:

@@ -11,9 +11,9 @@ _started: SupervisorProcess | None = None
 
 
 def launch_supervisor() -> None:
-    """Start the supervisor now; `take_supervisor` returns it later."""
+    """Start the supervisor now, unless one waits already; `take_supervisor` returns it later."""
     global _started  # noqa: PLW0603 - there is one command line in a process
-    _started = SupervisorProcess()
+    _started = _started or SupervisorProcess()
 
 
 def take_supervisor() -> SupervisorProcess:

@@ -370,3 +370,20 @@ def test_plain_values_for_a_topic_with_a_subject_get_one_note(
         assert notes("tea") == 1
         assert notes("tea", "--schema", f"{topic}-value") == 0
     assert notes("tea") == 0, "a registry that is down does not keep records from being written"
+
+
+def test_the_spellings_of_other_tools_have_their_effect(cluster: LiveCluster) -> None:
+    at = ("--bootstrap-server", cluster.bootstrap)
+    created = kcluster("topics", "create", "--topic", "spelt", "--config", "retention.ms=777", *at)
+    assert created.returncode == 0, created.stderr
+    with Admin(cluster.bootstrap) as admin:
+        assert {config.name: config.value for config in admin.configs("spelt")}[
+            "retention.ms"
+        ] == "777"
+    for value in ("--json", "second"):
+        assert kcluster("send", "--topic", "spelt", "-p", "0", *at, "--", value).returncode == 0
+    read = kcluster(
+        "consume", "-t", "spelt", "--from-beginning", "--max-messages", "1", "--json", *at
+    )
+    assert [json.loads(line)["value"] for line in read.stdout.splitlines()] == ["--json"]
+    assert (read.returncode, read.stderr) == (0, "")
