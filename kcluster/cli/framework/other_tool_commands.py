@@ -85,6 +85,7 @@ OPTIONS: Final[dict[str, str]] = {
     # output
     "--json": Exact("--output json"), "--format": Exact("--output"), "--tail": Exact("--lines"),
     "ls -a": Exact(""), "ls --all": Exact(""), "status --follow": Exact("--watch"),
+    "topic ls --list": Exact(""), "acl ls --list": Exact(""), "topic describe -p": Exact(""),
     # names
     **{
         f"{command} {flag}": ARGUMENT
@@ -97,7 +98,7 @@ OPTIONS: Final[dict[str, str]] = {
     "consume --from-beginning": Exact("--from start"), "consume --follow": Exact(""),
     **dict.fromkeys(("--max-messages", "--num", "--limit"), Exact("--count")),
     "consume --group-id": Exact("--group"), "--key-separator": Exact("--key-delimiter"),
-    "consume --offset": "--from",
+    "consume --offset": "--from", "produce --value": "",
     # topics and groups
     **dict.fromkeys(("topic --config", "topic --topic-config", "topic --set"), Exact("-X")),
     "--replication-factor": Exact("--replicas"), "load --replicas": Exact("-r"),
@@ -113,6 +114,9 @@ OPTIONS: Final[dict[str, str]] = {
 """The kcluster option for each option of another tool, if the command has no option of that name.
 "" means that the option can be left out, because kcluster always behaves like that. An entry that
 begins with a command or a group is only for that one, and has precedence."""
+
+SCRIPT_ACTIONS: Final = frozenset({"--create", "--describe", "--alter", "--delete"})
+"""With one of these options, `topics` means the script `kafka-topics`, and not `topic ls`."""
 
 DELETING_OPTIONS: Final = frozenset({"--fresh", "--ephemeral", "--power-loss", "--pause-followers"})
 """Options with which a command deletes or loses records."""

@@ -21,6 +21,7 @@ from kcluster.cli.framework.other_tool_commands import (
     ARGUMENT,
     DELETING_OPTIONS,
     OPTIONS,
+    SCRIPT_ACTIONS,
     VERBS,
     WORDS,
     Exact,
@@ -40,7 +41,7 @@ Words = list[str]
 def exact_spelling(arguments: Words) -> Words:
     """Return the command line with kcluster's name for each spelling that is marked as exact.
 
-    It stays as it is if it names no command, or if the command would delete something."""
+    It stays as it is if it names no command of ours, or if that would delete something."""
     name, *rest = _exact_command(arguments) or [""]
     if name not in COMMANDS:
         return arguments
@@ -53,6 +54,8 @@ def exact_spelling(arguments: Words) -> Words:
         path.append(verb)
         command = command.commands[verb]
     if traits_of(command).deletes or not DELETING_OPTIONS.isdisjoint(rest):
+        return arguments
+    if path == ["topic", "ls"] and not SCRIPT_ACTIONS.isdisjoint(rest):
         return arguments
     return [*path, *translate_options(path, rest, command, _exact_option)]
 
@@ -170,5 +173,6 @@ def guess_option(name: Words, flag: str, command: Any) -> str | None:
     if own is not None or not flag.startswith("--"):
         return own
     long = [own for own in _options_by_flag(command) if own.startswith("--")]
-    harmless = [own for own in long if own not in DELETING_OPTIONS]
+    # The value of --password is no name of a file.
+    harmless = [own for own in long if own not in (*DELETING_OPTIONS, f"{flag}-file")]
     return next(iter(difflib.get_close_matches(flag, harmless, 1, SIMILARITY_MIN)), None)

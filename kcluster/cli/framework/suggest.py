@@ -44,6 +44,7 @@ from kcluster.cli.framework.spellings import (
     verb_after_noun,
 )
 from kcluster.cli.framework.traits import CommandTraits, traits_of
+from kcluster.cli.scripts.catalog import SCRIPTS
 from kcluster.errors import InvalidInput, UsageError
 
 BROKER_COMMANDS = {"up": "start-broker", "down": "stop-broker", "purge": "remove-broker"}
@@ -143,6 +144,11 @@ def unknown_command_error(arguments: Sequence[str]) -> UsageError:
     rest = resolve_aliases(rest)
     end = next((at for at, word in enumerate(rest) if word[:1] == "-"), len(rest))
     typed = rest[:end]
+    script = f"kafka-{'-'.join(typed)}"
+    if script in SCRIPTS and any(word.startswith("--") for word in rest[end:]):
+        what = f"there is no command {' '.join(typed)!r} with these options"
+        why = f"the script of Kafka is called {script!r}"
+        return _error_with_suggestion(what, why, [script, *rest[end:], *leading])
     if typed and typed[0].lower() in DELETE and _are_cluster_names(typed[1:]):
         why = "topic delete, group delete and purge each delete another kind of thing"
         return _error_with_suggestion(f"there is no command {typed[0]!r}", why, ["--help"])
@@ -204,7 +210,7 @@ def _guess_commands(typed: Words, tail: Words, commands: CommandTree) -> Iterato
         if _are_broker_ids(rest):
             target = BROKER_COMMANDS.get(target, target)
         _, name, options = commands.find(target.split())
-        yield CommandCandidate(name, rest, [*options, *tail])
+        yield CommandCandidate(name, [*rest, *options], tail)
         if len(rest) == len(typed) - 1 and not commands.traits(name).deletes:  # `describe orders`
             for kind in ("topic", "group"):
                 verb = subcommand_for_synonym(typed[0], commands.root.commands[kind])

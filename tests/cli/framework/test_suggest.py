@@ -89,6 +89,9 @@ DELETING = {name for name, traits in TRAITS.items() if traits.deletes}
         ("status --wach --nonsense", "status --help"),
         ("-c other status", "status -c other"),
         ("-c other kill 2", "kill-broker 2 -c other"),
+        ("produce orders --value hello", "produce orders hello"),
+        ("topic consume orders -o :end", "consume orders --from start"),
+        ("user create alice --password secret", "user add --help"),
         # The options of Kafka's scripts
         ("consume --topic orders --offset 5 --json", "consume orders --from 5 --output jsonl"),
         ("group delete --group billing", "group delete billing"),
@@ -115,6 +118,14 @@ def test_the_command_that_was_meant_is_suggested(
     assert stderr[-1] == f"try: kcluster {suggestion}"
     assert len(stderr) == 3
     assert "--help" in suggestion or COMMAND_TREE.accepts(shlex.split(suggestion))
+
+
+@pytest.mark.parametrize("line", ["topics --create --topic a", "console-consumer --topic a"])
+def test_a_script_without_its_prefix_is_suggested_with_it(
+    line: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main.run(line.split(), ROOTS) == 2
+    assert capsys.readouterr().err.splitlines()[-1] == f"try: kcluster kafka-{line}"
 
 
 def test_without_a_similar_command_the_help_is_suggested(
