@@ -14,7 +14,7 @@ from pathlib import Path
 
 import platformdirs
 
-from kcluster.cli.scripts.catalog import MISSING_SCRIPTS, SCRIPTS
+from kcluster.cli.scripts.catalog import NAMES
 
 
 def own_directory() -> Path:
@@ -26,7 +26,9 @@ def own_directory() -> Path:
 def write_launchers(directory: Path) -> None:
     """Write each program with and without `.sh`. Another shell may be running them meanwhile."""
     directory.mkdir(parents=True, exist_ok=True)
-    for name in (*SCRIPTS, *MISSING_SCRIPTS):
+    for name in NAMES:
+        if name.startswith("connect-"):
+            continue  # Kafka Connect works with kcluster, so its real scripts have to stay in use.
         # With -P, Python imports nothing from the user's working directory.
         command = shlex.join([sys.executable, "-P", "-m", "kcluster.cli.main", name])
         for path in (directory / name, directory / f"{name}.sh"):

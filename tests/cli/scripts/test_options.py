@@ -10,7 +10,7 @@ from kcluster.cli import main
 from kcluster.cli.framework import command_loader
 from kcluster.cli.framework.suggest import CommandTree
 from kcluster.cli.scripts import clients
-from kcluster.cli.scripts.catalog import MISSING_SCRIPTS, SCRIPTS, load_script
+from kcluster.cli.scripts.catalog import SCRIPTS, load_script
 from kcluster.cli.scripts.patterns import topic_pattern
 from kcluster.cli.scripts.script import ZOOKEEPER, Arguments
 from kcluster.errors import InvalidInput
@@ -49,16 +49,9 @@ def test_an_option_that_we_lack_is_refused_with_its_reason(name, option, capsys)
     assert (stdout, stderr.splitlines()[0]) == ("", f"error: {option.name} is not supported")
 
 
-@pytest.mark.parametrize("name", MISSING_SCRIPTS)
-def test_a_script_that_we_lack_is_refused_with_a_command(name, capsys):
-    assert main.run([f"bin/{name}.sh", "--debug", "config/server.properties"]) == 2
-    assert MISSING_SCRIPTS[name][1].rpartition("kcluster")[2] in capsys.readouterr().err
-
-
-def test_each_command_that_replaces_a_script_or_an_option_exists():
+def test_each_command_that_replaces_an_option_exists():
     commands = CommandTree(command_loader.cached_commands())
-    hints = {hint for _, hint in MISSING_SCRIPTS.values()}
-    hints |= {option.hint for _, option in MISSING_OPTIONS if option.hint.startswith("kcluster ")}
+    hints = {option.hint for _, option in MISSING_OPTIONS if option.hint.startswith("kcluster ")}
     lines = [line for hint in hints for line in hint.split("; ")]
     for _, *words in map(shlex.split, lines):
         is_help = commands.find(words).rest == ["--help"]
