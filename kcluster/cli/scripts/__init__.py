@@ -4,6 +4,7 @@ Their defaults, effects, exit codes and data are those of the tools of Apache Ka
 docs/reference/scripts.md lists the differences, and `make test-java` compares the two.
 
     catalog      the names of the scripts, also of those that kcluster lacks
+    replacements chooses and fills in the command that replaces a script that kcluster lacks
     launchers    writes the programs with these names that `kcluster env --scripts` puts on the PATH
     script       a script's table of options, and the parser of its command line: begin here
     clients      reads the properties of a client, and connects it

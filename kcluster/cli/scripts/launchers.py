@@ -14,7 +14,7 @@ from pathlib import Path
 
 import platformdirs
 
-from kcluster.cli.scripts.catalog import NAMES
+from kcluster.cli.scripts.catalog import NAMES, OTHER_SCRIPTS
 
 
 def own_directory() -> Path:
@@ -26,9 +26,8 @@ def own_directory() -> Path:
 def write_launchers(directory: Path) -> None:
     """Write each program with and without `.sh`. Another shell may be running them meanwhile."""
     directory.mkdir(parents=True, exist_ok=True)
-    for name in NAMES:
-        if name.startswith("connect-"):
-            continue  # Kafka Connect works with kcluster, so its real scripts have to stay in use.
+    # Nothing replaces the other scripts, so those of a real Kafka have to stay in use.
+    for name in NAMES.difference(OTHER_SCRIPTS):
         # With -P, Python imports nothing from the user's working directory.
         command = shlex.join([sys.executable, "-P", "-m", "kcluster.cli.main", name])
         for path in (directory / name, directory / f"{name}.sh"):

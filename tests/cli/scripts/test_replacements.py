@@ -172,12 +172,14 @@ def test_each_script_is_in_one_table_and_has_a_row_for_any_line():
     assert sorted([*SCRIPTS, *plain_rows, *OTHER_SCRIPTS]) == sorted(NAMES)
 
 
-def test_all_scripts_but_those_of_connect_get_a_launcher(tmp_path):
+def test_no_launcher_hides_a_script_that_nothing_replaces(tmp_path):
     launchers.write_launchers(tmp_path)
     written = {path.stem for path in tmp_path.glob("*.sh")}
-    assert NAMES - written == {name for name in NAMES if name.startswith("connect-")}
-    result = subprocess.run([tmp_path / "kafka-features.sh"], capture_output=True, check=False)
-    assert result.stderr.startswith(b"error: kcluster does not have kafka-features\n")
+    assert NAMES - written == set(OTHER_SCRIPTS)
+    result = subprocess.run(
+        [tmp_path / "kafka-verifiable-consumer.sh"], capture_output=True, check=False
+    )
+    assert result.stderr.startswith(b"error: kcluster does not have kafka-verifiable-consumer\n")
 
 
 def test_the_catalog_imports_nothing_that_a_command_with_a_dash_does_not_need():
