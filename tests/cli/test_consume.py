@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -30,6 +31,7 @@ class Full:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
+        self._core = SimpleNamespace(group=None)
 
     def poll(self, timeout_ms: int, max_records: int | None, **_: bool) -> list[int]:
         assert max_records is not None

@@ -1,8 +1,14 @@
-"""Decides what `kcluster consume` reads, at which rate it prints the records, and when it ends."""
+"""Decides what `kcluster consume` reads, at which rate it prints the records, and when it ends.
+
+`kafka-console-consumer` shares `OutputPipe`.
+"""
 
 from __future__ import annotations
 
 import enum
+import os
+import select
+import stat
 import sys
 import time
 from collections.abc import Callable, Sequence
@@ -42,6 +48,44 @@ ALONE_POLL_MS = 500
 MEMBER_POLL_MS = 100
 """How long a poll may take in a group, where a member notices Ctrl-C only between two polls."""
 
+FIRST_READ_MS = 200
+"""How long the reader of a pipe has to close it after the first records, as `head` does, before
+these count as processed. A group that has offsets would otherwise commit them at once."""
+
+
+class OutputPipe:
+    """Keeps a member of a group from committing once the reader of standard output has gone.
+
+    A pipe takes hundreds of records at once, so a successful write does not show that they were
+    read. Nothing changes for a terminal or a file.
+    """
+
+    def __init__(self) -> None:
+        self.is_closed = False
+        self._is_pipe = stat.S_IFMT(os.fstat(1).st_mode) in (stat.S_IFIFO, stat.S_IFSOCK)
+        self._has_written = False
+
+    def check(self, consumer: Consumer, *, after_write: bool = False) -> None:
+        """If the pipe is closed, take back the offsets that are not committed yet.
+
+        Call this before each poll, and after each write, also a failed one. Do not call it after
+        Ctrl-C, which also ends a reader that has read everything."""
+        group = consumer._core.group
+        if group is None or not self._is_pipe:
+            return
+        poller = select.poll()
+        poller.register(1, select.POLLERR)
+        is_first_write = after_write and not self._has_written
+        self._has_written |= after_write
+        self.is_closed = bool(poller.poll(FIRST_READ_MS if is_first_write else 0))
+        if self.is_closed:
+            with consumer._lock_core():
+                kept = {
+                    tp: group.offsets.committed.get(tp, group.consumer.first_read_offset(tp))
+                    for tp in group.offsets.uncommitted
+                }
+                group.commit(kept, consumer._now_ms())
+
 
 class Isolation(enum.StrEnum):
     READ_COMMITTED = "read_committed"
@@ -72,6 +116,7 @@ class ConsumeSession:
         self._due = time.monotonic()
         """When the next record may be printed, with `rate`."""
         self._count = 0
+        self._pipe = OutputPipe()
         self._missing: set[str] = set()
         """Topics that did not exist when the command began."""
         self._idle_at: float | None = time.monotonic() + IDLE_S
@@ -123,7 +168,8 @@ class ConsumeSession:
         output.note(f"waiting for new records{advice}")
 
     def poll_and_print(self, consumer: Consumer, timeout_ms: int) -> list[ConsumerRecord]:
-        """Print the records that arrive within this time, and return them."""
+        """Print the records that arrive within this time, and return those to commit."""
+        self._pipe.check(consumer)
         timeout_ms, left = self.next_poll_limits(timeout_ms)
         if left == 0:
             return consumer.poll(timeout_ms, max_records=0)
@@ -132,12 +178,17 @@ class ConsumeSession:
         if self.grep is not None and (deleted or (records and sys.stdout.isatty())):
             self.grep.erase_progress()
         note_deleted_unread(deleted)
-        self.print_records(records)
+        try:
+            self.print_records(records)
+        finally:
+            # The last records of -n are committed, so that `-n 1 | head -1` moves the group on.
+            if records and not self.has_reached_limit:
+                self._pipe.check(consumer, after_write=True)
         if self.grep is not None:
             self.grep.record_poll(len(records), sum(deleted.values()))
         if not records and self.is_idle_note_due:
             self._print_idle_note_at_end(consumer)
-        return records
+        return [] if self._pipe.is_closed else records
 
     def _print_idle_note_at_end(self, consumer: Consumer) -> None:
         if consumer.is_at_end and consumer.assignment and not self.exits_at_end:

@@ -16,6 +16,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from kcluster.cli.framework import output
+from kcluster.cli.records.consume_session import MEMBER_POLL_MS, OutputPipe
 from kcluster.cli.scripts.clients import (
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,
@@ -135,6 +136,7 @@ class _Printer:
         self.count = 0
         self._formatter = formatter
         self._plan = plan
+        self._pipe = OutputPipe()
         self._has_failed = False
         """Whether a record that could not be formatted has ended the script."""
 
@@ -157,10 +159,7 @@ class _Printer:
     def _print_next(self, consumer: Consumer, timeout_ms: float) -> None:
         """Wait for records and print them. A signal interrupts only the wait, so that the count
         and the committed offsets agree with the output."""
-        limit = min(POLL_RECORDS, self._plan.max_records - self.count)
-        records = consumer.poll(timeout_ms, limit)
-        if not records:
-            raise UsageError(f"no record has arrived within --timeout-ms {self._plan.timeout_ms}")
+        records = self._wait_for_records(consumer, timeout_ms)
         lines = []
         for record, batch in zip(records, consumer._batch_headers(), strict=True):
             assert batch is not None, "no record is put back before the script ends"
@@ -171,10 +170,29 @@ class _Printer:
                 self._report_bad_record(record, str(error))
                 if self._has_failed:
                     break
-        _write(b"".join(lines))
-        self.count += len(lines)
-        if self._plan.settings.commits_positions:
+        commits = self._plan.settings.commits_positions
+        try:
+            _write(b"".join(lines))
+            self.count += len(lines)
+        finally:
+            # As in Kafka, `--max-messages 1 | head -1` moves the group on.
+            if commits and self.count < self._plan.max_records:
+                self._pipe.check(consumer, after_write=True)
+        if commits and not self._pipe.is_closed:
             consumer.done(records[: len(lines)])
+
+    def _wait_for_records(self, consumer: Consumer, timeout_ms: float) -> list[ConsumerRecord]:
+        """Wait in short polls, because the pipe can close before a poll commits."""
+        limit = min(POLL_RECORDS, self._plan.max_records - self.count)
+        until_s = time.monotonic() + timeout_ms / 1000
+        while True:
+            self._pipe.check(consumer)
+            if records := consumer.poll(min(timeout_ms, MEMBER_POLL_MS), limit):
+                return records
+            timeout_ms = 1000 * (until_s - time.monotonic())
+            if timeout_ms <= 0:
+                what = f"no record has arrived within --timeout-ms {self._plan.timeout_ms}"
+                raise UsageError(what)
 
     def _report_bad_record(self, record: ConsumerRecord, why: str) -> None:
         self._has_failed = not self._plan.skips_errors

@@ -171,7 +171,7 @@ def test_a_signal_lets_the_consumer_commit_count_and_leave(cluster, topic, numbe
         assert not admin.describe_group("g").members
 
 
-def test_a_closed_pipe_ends_the_consumer_and_the_unwritten_record_is_not_committed(cluster, topic):
+def test_a_closed_pipe_ends_the_consumer_and_nothing_more_is_committed(cluster, topic):
     write(cluster, topic, b"a")
     options = f"--topic {topic} --group g --from-beginning"
     with started("consumer", cluster.bootstrap, options, stdout=PIPE) as process:
@@ -181,7 +181,7 @@ def test_a_closed_pipe_ends_the_consumer_and_the_unwritten_record_is_not_committ
         assert process.wait(TIMEOUT_S) == 0
         assert b"cannot write to standard output" in process.stderr.read()
     with Admin(cluster.bootstrap) as admin:
-        assert admin.committed("g") == {TopicPartition(topic, 0): 1}
+        assert admin.committed("g") == {TopicPartition(topic, 0): 0}
 
 
 def test_a_terminal_gets_control_characters_of_records_as_escapes(cluster, topic, terminal):
