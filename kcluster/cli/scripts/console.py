@@ -11,7 +11,6 @@ from kcluster.basics.signals import ENDING_SIGNALS
 from kcluster.cli.framework import output
 from kcluster.cli.framework.signal_handlers import handle_signals
 from kcluster.cli.scripts.script import Option
-from kcluster.errors import InvalidInput
 
 NO_JAVA: Final = "kcluster runs no Java classes"
 
@@ -41,12 +40,12 @@ def raise_on_signals() -> AbstractContextManager[None]:
 
 
 def with_defaults(given: Mapping[str, str], defaults: Mapping[str, str], of: str) -> dict[str, str]:
-    """Return the properties of the reader or the formatter, which `of` names. Raises InvalidInput
-    for a property that `defaults` lacks."""
-    for name in given:
-        if name not in defaults:
-            why = f"its properties are {', '.join(defaults)}"
-            raise InvalidInput(f"the {of} has no property {name}", why)
+    """Return the properties of the reader or the formatter, which `of` names. A property that
+    `defaults` lacks gets a warning, because Kafka's reader and formatter ignore it."""
+    if ignored := [name for name in given if name not in defaults]:
+        output.warning(
+            f"the {of} ignores {', '.join(ignored)}; its properties are {', '.join(defaults)}"
+        )
     return {**defaults, **given}
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Callable, Mapping
 from typing import Final
 
@@ -10,6 +11,7 @@ from kcluster.basics.wording import printable
 from kcluster.cli.scripts.console import is_true, with_defaults
 from kcluster.cli.scripts.deserializers import Deserializer, find_deserializer
 from kcluster.client_core.consumer_types import ConsumerRecord
+from kcluster.errors import InvalidInput
 from kcluster.wire.records.batches import BatchHeader
 
 DEFAULTS: Final = {
@@ -30,13 +32,18 @@ DEFAULTS: Final = {
     "headers.deserializer": "",
 }
 
+ENCODING: Final = re.compile(r"\w+\.deserializer\.(\w+\.)?deserializer\.encoding")
+"""The properties that Kafka's formatter passes on to `StringDeserializer` as its encoding."""
+
 Column = Callable[[ConsumerRecord, BatchHeader], bytes]
 
 
 class Formatter:
     def __init__(self, given: Mapping[str, str], *, is_terminal: bool) -> None:
-        """Raises InvalidInput for an unknown property or deserializer. A terminal gets the control
-        characters of records as escapes, except for tabs and line breaks."""
+        """Raises InvalidInput for an unknown deserializer, or an encoding. A terminal gets the
+        control characters of records as escapes, except for tabs and line breaks."""
+        if name := next(filter(ENCODING.fullmatch, given), None):
+            raise InvalidInput(f"the property {name} is not supported", "text is read as UTF-8")
         properties = with_defaults(given, DEFAULTS, "formatter")
         self._is_terminal = is_terminal
         self._between_columns = os.fsencode(properties["key.separator"])

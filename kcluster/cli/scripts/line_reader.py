@@ -43,7 +43,10 @@ DIFFERENT: Final = (
 
 class LineParser:
     def __init__(self, given: Mapping[str, str]) -> None:
-        """Raises InvalidInput for properties that are unknown, or that contradict each other."""
+        """Raises InvalidInput for `topic`, and for properties that contradict each other."""
+        if "topic" in given:
+            # Kafka's `LineMessageReader` would write to this topic, and not to that of --topic.
+            raise InvalidInput("the reader's property topic is not supported", "use --topic")
         properties = with_defaults(given, DEFAULTS, "reader")
         if "null.marker" not in given:
             del properties["null.marker"]

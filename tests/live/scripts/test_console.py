@@ -196,13 +196,13 @@ def test_a_terminal_gets_control_characters_of_records_as_escapes(cluster, topic
 @pytest.mark.parametrize(
     ("script", "options", "word"),
     [
-        ("producer", "--property print.key=maybe", "no property print.key"),
+        ("producer", "--property topic=other", "property topic"),
         ("producer", "--line-reader my.Reader", "my.Reader"),
         ("producer", "--socket-buffer-size 1", "--socket-buffer-size"),
         ("producer", "--producer-property transactional.id=a", "transactional.id"),
         ("producer", "--producer-property partitioner.class=my.Own", "my.Own"),
         ("producer", "--batch-size -1", "batch.size"),
-        ("consumer", "--property parse.key=true", "no property parse.key"),
+        ("consumer", "--property key.deserializer.deserializer.encoding=UTF-16", "UTF-8"),
         ("consumer", "--formatter my.Formatter", "kcluster consume"),
         ("consumer", "--key-deserializer my.Own", "my.Own"),
         ("consumer", "--enable-systest-events", "--enable-systest-events"),
@@ -220,11 +220,13 @@ def test_what_is_lacking_is_refused_before_anything_happens(shared_cluster, scri
 
 
 def test_properties_without_an_effect_get_a_warning(cluster, topic):
-    options = f"--topic {topic} --command-property send.buffer.bytes=1 --property"
+    options = f"--topic {topic} --command-property send.buffer.bytes=1"
+    options += " --property key.seperator=: --property"
     produced = run("producer", cluster.bootstrap, f"{options} parse.key=yes", "a\n")
     limited = f"{options} print.key=yes --from-beginning --max-messages 1"
     consumed = run("consumer", cluster.bootstrap, limited)
     assert consumed.stdout == "a\n"
     for result in (produced, consumed):
         assert "no effect here: send.buffer.bytes" in result.stderr
+        assert "ignores key.seperator; its properties are " in result.stderr
         assert "'yes', which counts as false" in result.stderr

@@ -144,6 +144,7 @@ CASES = [
         written(Record(b"<bytes>", b"123E4567-e89b-12d3-a456-426614174000", [("h", b"\1")])),
         mask=lambda stdout: re.sub(r"\[B@\w+", "<bytes>", stdout),
     ),
+    Case(f"{ALL} --max-messages 1" + formatter("parse.key=true", "key.seperator=:"), FIVE),
     Case(AS_LONGS, LONGS),
     Case(f"{AS_LONGS} --skip-message-on-error", LONGS),
     Case(UNTIL_TIMEOUT, FIVE),

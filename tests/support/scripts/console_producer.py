@@ -71,6 +71,7 @@ CASES = [
         KEYED,
         files={"c": "linger.ms=0", "r": "parse.key=true\nkey.separator=:"},
     ),
+    Case(reader("print.key=true", "value.serializer=my.Own", "key.seperator=:"), ONE, b"k:v\n"),
     Case(reader("headers.separator=:"), stdin=b"a\n"),
     Case(
         f"{PRODUCE} --command-property"
