@@ -103,23 +103,28 @@ def read_client_config(
     applied: Collection[str],
     refused: Mapping[str, str] | None = None,
     overrides: Mapping[str, str] | None = None,
+    reads_bootstrap_property: bool = False,
 ) -> ClientConfig:
     """Read --bootstrap-server and --command-config. `overrides` replace properties of that file.
 
     The script itself applies the properties in `applied`. `refused` has the reason for each one
-    that would change what it does, and which it lacks. Any other gets a warning."""
+    that would change what it does, and which it lacks. Any other gets a warning. With
+    `reads_bootstrap_property`, `bootstrap.servers` stands in for a missing --bootstrap-server."""
+    file = arguments.value(COMMAND_CONFIG.name)
+    given = {**(read_properties_file(file) if file is not None else {}), **(overrides or {})}
+    addresses = given.get("bootstrap.servers", "") if reads_bootstrap_property else ""
+    if not addresses or arguments.has(BOOTSTRAP_SERVER.name):
+        addresses = arguments.required(BOOTSTRAP_SERVER.name)
     # Java's `InetAddress` takes an empty host for the loopback interface.
-    bootstrap = re.sub(r"(^|,):(?=\d)", r"\1localhost:", arguments.required(BOOTSTRAP_SERVER.name))
+    bootstrap = re.sub(r"(^|,):(?=\d)", r"\1localhost:", addresses)
     try:
         parse_bootstrap(bootstrap)
     except InvalidInput as error:
         raise error.reworded(hint="--bootstrap-server localhost:9092") from None
-    file = arguments.value(COMMAND_CONFIG.name)
-    given = {**(read_properties_file(file) if file is not None else {}), **(overrides or {})}
     for name, why in (refused or {}).items():
         if name in given:
             raise InvalidInput(f"the property {name} is not supported", why)
-    if given.get("bootstrap.servers") == bootstrap:
+    if given.get("bootstrap.servers") in (addresses, bootstrap):
         del given["bootstrap.servers"]
     security, used = _read_security(given, file or "the command line")
     if unused := [name for name in given if name not in applied and name not in used]:

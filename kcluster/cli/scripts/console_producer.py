@@ -1,13 +1,17 @@
 """`kafka-console-producer`, as Kafka's `ConsoleProducer`.
 
 A record that is not written is reported, and the next line follows. As with Kafka's script, the
-exit code is then still 0, except with --sync.
+exit code is then still 0, except with --sync. `kafka-producer-perf-test` shares `ProducerPlan` and
+`Writer`.
 """
 
 from __future__ import annotations
 
+import math
 import random
 import select
+import time
+from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass, replace
 from typing import Final
@@ -35,7 +39,7 @@ from kcluster.cli.scripts.script import EXIT_FAILED, Arguments, MissingOption, O
 from kcluster.client.producer import Producer
 from kcluster.client.producer_base import ACKS
 from kcluster.client_core.pending_requests import Timeouts
-from kcluster.client_core.producer import FailedBatch, ProducerSettings
+from kcluster.client_core.producer import Delivery, FailedBatch, ProducerSettings
 from kcluster.errors import ApiError, InvalidInput, UsageError
 from kcluster.wire.records.batches import Record
 from kcluster.wire.records.compression import Compression
@@ -89,7 +93,7 @@ INPUT_CHECK_MS: Final = 10
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Plan:
+class ProducerPlan:
     """What the command line asks for, after all of it was checked."""
 
     config: ClientConfig
@@ -108,7 +112,7 @@ def run(arguments: Arguments) -> int:
     parser = _read_parser(arguments)
     plan = _read_plan(arguments)
     try:
-        with raise_on_signals(), closing(_Writer(plan)) as writer:
+        with raise_on_signals(), closing(Writer(plan)) as writer:
             writer.check_address()
             lines = read_lines(plan.settings.request_bytes, writer.wait_for_input)
             for number, line in enumerate(lines, 1):
@@ -120,10 +124,10 @@ def run(arguments: Arguments) -> int:
     return 0
 
 
-class _Writer:
+class Writer:
     """Sends the records, and prints each failure."""
 
-    def __init__(self, plan: _Plan) -> None:
+    def __init__(self, plan: ProducerPlan) -> None:
         self._plan = plan
         self._producer: Producer | None = None
         """None until a broker has accepted a connection."""
@@ -155,14 +159,17 @@ class _Writer:
         """Send the record of a line, which is None if the line is too long. Return False if it is
         known already that the record has failed."""
         try:
-            self._send(record)
+            self.send(record)
         except (ApiError, UsageError) as error:
             why = f"{error.what}: {error.why}" if isinstance(error, UsageError) else str(error)
             output.print_error(UsageError(f"line {number} was not written", why))
             return False
         return True
 
-    def _send(self, record: Record | None) -> None:
+    def send(
+        self, record: Record | None, on_delivery: Callable[[Delivery], None] | None = None
+    ) -> None:
+        """Send a record, which is None if it is too large. Raises the errors that come at once."""
         plan = self._plan
         size = 0 if record is None else _size_of(record)
         if record is None or size + BATCH_OVERHEAD_BYTES > plan.settings.request_bytes:
@@ -174,7 +181,12 @@ class _Writer:
         is_hashed = plan.hashes_keys and record.key is not None
         partition = None if is_hashed else self._take_turn(size)
         delivery = producer.send(
-            plan.topic, record.value, record.key, record.headers, partition=partition
+            plan.topic,
+            record.value,
+            record.key,
+            record.headers,
+            partition=partition,
+            on_delivery=on_delivery,
         )
         if plan.is_sync:
             producer.wait(delivery, FOR_EVER_MS / 1000)
@@ -199,6 +211,14 @@ class _Writer:
                 break
             timeout_ms = INPUT_CHECK_MS
         select.select([descriptor], [], [])
+
+    def wait_until(self, due_s: float) -> None:
+        """Send records and print failures until this monotonic time."""
+        while (left_s := min(due_s - time.monotonic(), 1.0)) > 0:
+            if self._producer is None:
+                time.sleep(left_s)
+            else:
+                self._print_failures(self._producer, math.ceil(1000 * left_s))
 
     def _print_failures(self, producer: Producer, timeout_ms: int) -> None:
         for event in producer.poll(timeout_ms):
@@ -238,18 +258,25 @@ def _read_parser(arguments: Arguments) -> LineParser:
     return LineParser(in_file | arguments.pairs("--reader-property"))
 
 
-def _read_plan(arguments: Arguments) -> _Plan:
+def _read_plan(arguments: Arguments) -> ProducerPlan:
     topic = arguments.required("--topic")
     overrides = arguments.pairs("--command-property")
     for option, name in PROPERTY_OPTIONS.items():
         if arguments.has(option):
             overrides[name] = arguments.required(option)
     config = read_client_config(arguments, applied=APPLIED, refused=REFUSED, overrides=overrides)
+    return make_plan(config, topic, _read_codec(arguments), is_sync=arguments.has("--sync"))
+
+
+def make_plan(
+    config: ClientConfig, topic: str, codec: Compression, *, is_sync: bool = False
+) -> ProducerPlan:
+    """Check the properties in `APPLIED`. Raises InvalidInput for a wrong one."""
     properties = ClientProperties(config.properties)
-    settings = _read_settings(properties, _read_codec(arguments))
+    settings = _read_settings(properties, codec)
     is_round_robin = properties.choice("partitioner.class", "", PARTITIONERS) == ROUND_ROBIN
     ignores_keys = properties.flag("partitioner.ignore.keys", default=False)
-    return _Plan(
+    return ProducerPlan(
         config=config,
         topic=topic,
         settings=settings,
@@ -258,7 +285,7 @@ def _read_plan(arguments: Arguments) -> _Plan:
             metadata_ms=max(100, properties.number("metadata.max.age.ms", 300_000)),
             topic_ms=FOR_EVER_MS,
         ),
-        is_sync=arguments.has("--sync"),
+        is_sync=is_sync,
         max_block_ms=properties.number("max.block.ms", 60_000),
         hashes_keys=not (is_round_robin or ignores_keys),
         sticky_bytes=0 if is_round_robin else settings.batch_bytes,

@@ -30,7 +30,8 @@ HELP_WIDTH: Final = 79
 @dataclass(frozen=True, slots=True)
 class Option:
     usage: str
-    """`--list`, `--topic NAME`, or `--state [STATES]` if the value may be left out."""
+    """`--list`, `--topic NAME`, `--state [STATES]` if the value may be left out, or `--set PAIR...`
+    if further values may follow."""
     help: str
     actions: tuple[str, ...] = ()
     """The actions with which it may be given; empty for all."""
@@ -164,6 +165,8 @@ class Script:
             if placeholder and option.name in given and not option.is_repeatable:
                 raise InvalidInput(f"{option.name} is given more than once")
             given.setdefault(option.name, []).append(value)
+            while placeholder.endswith("...") and rest and not rest[0].startswith("-"):
+                given[option.name].append(rest.pop(0))
         return given
 
     def _find_option(self, typed: str) -> Option:

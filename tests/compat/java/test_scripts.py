@@ -28,6 +28,7 @@ TOOLS = {
     "kafka-configs": "ConfigCommand",
     "kafka-get-offsets": "GetOffsetShell",
     "kafka-broker-api-versions": "BrokerApiVersionsCommand",
+    "kafka-producer-perf-test": "ProducerPerformance",
 }
 
 

@@ -55,6 +55,8 @@ class Case:
     """The program gets SIGINT when this holds for its output so far. Its input then stays open."""
     mask: Callable[[str], str] = str
     """Removes from standard output what may differ. docs/reference/scripts.md has to say why."""
+    mask_record: Callable[[str], str] = str
+    """Does the same for the text of each record that the cluster has afterwards."""
     label: str = ""
     """Tells cases with the same line apart."""
 
@@ -129,7 +131,7 @@ def run_case(
                 for id, placeholder in ids.items():
                     words = [word.replace(placeholder, id) for word in words]
                 code, stdout = _run(case, [*program, *words], stage, directory)
-            state = _read_state(admin, cluster)
+            state = _read_state(case, admin, cluster)
         finally:
             _empty_cluster(admin)
     for id, placeholder in ids.items():
@@ -167,7 +169,7 @@ def _run(case: Case, command: list[str], stage: Stage, directory: Path) -> tuple
     return process.returncode, output.read_bytes().decode(errors="backslashreplace")
 
 
-def _read_state(admin: Admin, cluster: LiveCluster) -> dict[str, object]:
+def _read_state(case: Case, admin: Admin, cluster: LiveCluster) -> dict[str, object]:
     """Return all that a script can change. The order of replicas is the cluster's choice."""
     topics = {}
     for topic in admin.topics():
@@ -175,7 +177,7 @@ def _read_state(admin: Admin, cluster: LiveCluster) -> dict[str, object]:
         topics[topic.name] = {
             "replicas": [len(part.replicas) for part in topic.partitions],
             "configs": _own_configs(admin, topic.name, "topic"),
-            "records": _read_records(admin, cluster, partitions),
+            "records": list(map(case.mask_record, _read_records(admin, cluster, partitions))),
         }
     groups = {
         listing.group: {str(tp): at for tp, at in sorted(admin.committed(listing.group).items())}
