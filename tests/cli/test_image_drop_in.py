@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -145,3 +147,129 @@ def test_a_number_of_brokers_that_the_user_has_chosen_is_left_to_up() -> None:
         translation = drop_in.translate_for_one_broker(environment, choices)
         assert "--brokers=1" not in translation.options
         assert translation.notes == []
+
+
+# --- a mount at /data -------------------------------------------------------------------------
+
+CLUSTER = "kcluster/dev/cluster.json"
+
+
+@pytest.fixture
+def data(volume: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A directory that counts as a mount at /data. `volume` is used if a variable names it."""
+    data = volume.with_name("data")
+    data.mkdir()
+    monkeypatch.setattr(drop_in, "list_mount_points", lambda: paths(f"{volume} {data}"))
+    monkeypatch.setattr(volumes, "SHARED_PATH", str(data))
+    monkeypatch.setattr(volumes, "DATA_PATHS", (*volumes.DATA_PATHS[:-1], str(data)))
+    return data
+
+
+def create(directory: Path, names: str) -> None:
+    """Create files, and directories for the names that end with a slash."""
+    for name in names.split():
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).mkdir() if name.endswith("/") else (directory / name).touch()
+
+
+def start(**variables: object) -> tuple[Path, list[str]]:
+    """Return the data path that a start uses, and its warnings about volumes."""
+    prepare(**variables)
+    given = {"KCLUSTER_HOME": drop_in.HOME_LINK, **variables}
+    environment = {name: str(value) for name, value in given.items()}
+    warnings = volumes.volume_warnings(environment, drop_in.list_mount_points(), "dev")
+    return drop_in.HOME_LINK.resolve().parent, list(warnings)
+
+
+def test_data_is_the_last_data_path() -> None:
+    assert volumes.DATA_PATHS[-1] == volumes.SHARED_PATH == "/data"
+
+
+@pytest.mark.parametrize("log_dirs", ["", "/srv/logs"])
+@pytest.mark.parametrize(
+    "names",
+    [
+        "",
+        "lost+found/",
+        "kcluster/",
+        CLUSTER,
+        f"{CLUSTER} orders.csv",
+        "kcluster/other/cluster.json orders.csv",
+        "kcluster/dev/broker-1/ orders.csv",
+        "kcluster/dev/snapshots/ orders.csv",
+    ],
+)
+def test_data_is_used_if_it_is_empty_or_has_a_cluster(
+    data: Path, names: str, log_dirs: str
+) -> None:
+    create(data, names)
+    assert start(KAFKA_LOG_DIRS=log_dirs)[0] == data
+
+
+@pytest.mark.parametrize("log_dirs", ["", "/srv/logs"])
+@pytest.mark.parametrize(
+    "names",
+    ["orders.csv", ".env", "input/", "lost+found/ a", "kcluster", "kcluster/docs/index.md a"],
+)
+def test_data_with_other_files_is_left_alone(data: Path, names: str, log_dirs: str) -> None:
+    create(data, names)
+    before = sorted(data.rglob("*"))
+    warning = f"the mount at {data} has other files, so it is left alone and keeps no data."
+    assert start(KAFKA_LOG_DIRS=log_dirs) == (drop_in.WITHOUT_VOLUME, [warning])
+    assert "outside any volume" in prepare().notes[0]
+    assert sorted(data.rglob("*")) == before
+
+
+def test_a_file_that_is_mounted_at_data_is_left_alone(data: Path) -> None:
+    data.rmdir()
+    data.touch()
+    assert start()[0] == drop_in.WITHOUT_VOLUME
+
+
+@pytest.mark.parametrize("below", ["", "logs"])
+def test_data_with_other_files_is_used_if_a_variable_names_it(data: Path, below: str) -> None:
+    create(data, "orders.csv")
+    assert start(KAFKA_LOG_DIRS=data / below) == (data / below, [])
+
+
+def test_a_cluster_in_data_opens_unless_the_named_volume_has_one(data: Path, volume: Path) -> None:
+    assert start(KAFKA_LOG_DIRS=volume)[0] == volume
+    create(data, f"{CLUSTER} orders.csv")
+    unused = "the volume at {} is not used, because the data is in {}/kcluster."
+    assert start(KAFKA_LOG_DIRS=volume) == (data, [unused.format(volume, data)])
+    create(volume, CLUSTER)
+    assert start(KAFKA_LOG_DIRS=volume) == (volume, [unused.format(data, volume)])
+
+
+def test_a_restarted_container_keeps_its_cluster_when_data_has_become_empty(data: Path) -> None:
+    create(drop_in.WITHOUT_VOLUME, CLUSTER)
+    assert start()[0] == drop_in.WITHOUT_VOLUME
+    assert list(data.iterdir()) == []
+
+
+@pytest.mark.parametrize("hidden", ["", "kcluster", "kcluster/dev"])
+def test_no_new_cluster_replaces_one_that_cannot_be_read(
+    data: Path, hidden: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The error is injected, because root can read a directory of any mode."""
+
+    def refusing(function: Callable[[Path], object]) -> Callable[[Path], object]:
+        def call(path: Path) -> object:
+            if Path(path).is_relative_to(data / hidden):
+                raise PermissionError(path)
+            return function(path)
+
+        return call
+
+    create(data, "orders.csv" if hidden == "" else f"{CLUSTER} orders.csv")
+    with monkeypatch.context() as patches:
+        patches.setattr(os, "scandir", refusing(os.scandir))
+        patches.setattr(Path, "iterdir", refusing(Path.iterdir))
+        mounted = [volumes.Volume(data, data)]
+        assert volumes.choose_volume(mounted, drop_in.WITHOUT_VOLUME) == mounted[0]
+
+
+def test_the_files_of_kafka_in_data_are_refused(data: Path) -> None:
+    create(data, "meta.properties")
+    with pytest.raises(InvalidInput, match="Kafka's own files"):
+        prepare()

@@ -24,8 +24,6 @@ HOME_LINK = Path("/tmp/kcluster/home")
 the entry point, so this link leads them to the volume."""
 
 WITHOUT_VOLUME = Path("/tmp/kafka-logs")
-OWN_DIRECTORY = "kcluster"
-"""All data is in this directory of the data path, which may have other entries."""
 
 BROKERS_VARIABLE = "KCLUSTER_UP_BROKERS"
 
@@ -40,7 +38,8 @@ def prepare(environment: Mapping[str, str], choices: Choices) -> Translation:
     mounted = volumes.data_volumes(environment, mount_points)
     for volume in mounted:
         volumes.refuse_kafka_files(volume)
-    home = (mounted[0].directory if mounted else WITHOUT_VOLUME) / OWN_DIRECTORY
+    chosen = volumes.choose_volume(mounted, WITHOUT_VOLUME)
+    home = (chosen.directory if chosen else WITHOUT_VOLUME) / volumes.OWN_DIRECTORY
     volumes.refuse_unwritable(home)
     volumes.refuse_unwritable(HOME_LINK.parent)
 
@@ -48,10 +47,15 @@ def prepare(environment: Mapping[str, str], choices: Choices) -> Translation:
     HOME_LINK.parent.mkdir(exist_ok=True)
     HOME_LINK.unlink(missing_ok=True)  # A restarted container keeps its /tmp.
     HOME_LINK.symlink_to(home)
-    if mounted:
+    if chosen:
         for name in volumes.log_dir_variables(environment):
             translation.ignored.pop(name)
-        where = f"in the volume at {mounted[0].mount_point}"
+        where = f"in the volume at {chosen.mount_point}"
+    elif mounted:
+        where = (
+            "outside any volume. For a new cluster that outlasts the container, mount a volume at"
+            f" {volumes.DATA_PATHS[0]}"
+        )
     else:
         where = "because no volume is mounted at KAFKA_LOG_DIRS or another data path of Kafka"
     translation.notes.insert(0, f"the data is in {home}, {where}")

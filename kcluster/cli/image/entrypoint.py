@@ -21,6 +21,8 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from kcluster.basics.limits import DEFAULT_BROKERS
+from kcluster.basics.partitions import OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC
 from kcluster.cli.framework.output import print_error
 from kcluster.cli.image import health_check
 from kcluster.cli.image.kafka_listeners import Listener, port_ranges
@@ -36,6 +38,9 @@ STARTED = Path(health_check.STARTED)
 PR_SET_CHILD_SUBREAPER = 36
 EXIT_INVALID = 2
 EXIT_PARTLY_APPLIED = 10
+
+INTERNAL_TOPICS = (OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC, "_schemas")
+"""Groups, transactions and the schema registry stop while their topic has no leader."""
 
 UP = (
     "kcluster", "up", "--detach", "--quiet",
@@ -83,6 +88,20 @@ def serve_health_checks(get_health: Callable[[], tuple[bool, str]]) -> None:
 
     server = socketserver.UnixStreamServer(str(STARTED), respond)
     threading.Thread(target=server.serve_forever, args=[None], daemon=True).start()
+
+
+def warn_of_single_replicas(cluster: Any) -> None:
+    """Name the command that replicates the internal topics which a single broker has created.
+    `cluster` is the result of `status`."""
+    replicas = min(len(cluster["brokers"]), DEFAULT_BROKERS)
+    single = {entry["topic"] for entry in cluster["partitions"] if len(entry["replicas"]) == 1}
+    topics = [topic for topic in INTERNAL_TOPICS if topic in single]
+    if topics and replicas > 1:
+        say(
+            "warning: internal topics have one replica, so the death of one broker can stop all"
+            " groups, transactions or schemas. To replicate them, run this in the container:"
+        )
+        say(f"  kcluster reassign {' '.join(topics)} --replicas {replicas} --wait")
 
 
 def announce(name: str, listeners: Sequence[Listener], brokers: int) -> None:
@@ -175,6 +194,7 @@ def run(
             serve_health_checks(lambda: cluster_health(name))
         for warning in volume_warnings(os.environ, list_mount_points(), name):
             say(f"warning: {warning}")
+        warn_of_single_replicas(cluster)
         for note in translation.notes:
             say(note)
         announce(name, translation.listeners, len(cluster["brokers"]))

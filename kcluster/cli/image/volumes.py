@@ -12,8 +12,16 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from kcluster.basics.entry_names import Entry
 from kcluster.config.startup_settings import env_to_kafka_name
 from kcluster.errors import InvalidInput
+from kcluster.supervisor_client.entries import own_names
+
+OWN_DIRECTORY = "kcluster"
+"""The drop-in keeps all data in this directory of the data path, which may have other entries."""
+
+SHARED_PATH = "/data"
+"""Compose files also mount their own files at this data path, such as the input of a producer."""
 
 DATA_PATHS = (
     "/var/lib/kafka/data",  # Confluent and Apache
@@ -21,7 +29,7 @@ DATA_PATHS = (
     "/tmp/kraft-combined-logs",  # Kafka's config/server.properties
     "/tmp/kafka-logs",  # the default of log.dir
     "/kafka",  # wurstmeister
-    "/data",
+    SHARED_PATH,
 )
 """The directories in which images keep their data. The Dockerfile creates each of them."""
 
@@ -64,6 +72,48 @@ def data_volumes(environment: Mapping[str, str], mount_points: Sequence[Path]) -
     return volumes
 
 
+def choose_volume(mounted: Sequence[Volume], without_volume: Path) -> Volume | None:
+    """Return the one of the `data_volumes` that keeps the data, or None for `without_volume`.
+
+    That is the first one. But unless a variable names SHARED_PATH, the volume there is chosen only
+    for the cluster that it has, or if it is empty and no other place has a cluster or a volume."""
+    if not mounted or mounted[-1].directory != Path(SHARED_PATH):
+        return next(iter(mounted), None)
+    *others, shared = mounted
+    if others:
+        is_only_cluster = _has_cluster(shared.directory) and not _has_cluster(others[0].directory)
+        return shared if is_only_cluster else others[0]
+    if _has_cluster(shared.directory):
+        return shared
+    # A restarted container keeps the cluster that it has begun without a volume.
+    return None if _has_other_files(shared.directory) or _has_cluster(without_volume) else shared
+
+
+def _has_cluster(data_path: Path) -> bool:
+    """Whether the drop-in has left a cluster here. A damaged or unreadable one counts too, so that
+    the start fails with the reason, and does not begin an empty cluster elsewhere."""
+    home = data_path / OWN_DIRECTORY
+    if not os.path.isdir(home):  # noqa: PTH112 - never raises
+        return False
+    kinds = Entry.CLUSTER_FILE | Entry.SERVER | Entry.SNAPSHOTS
+    try:
+        return any(own_names(directory, kinds) for directory in home.iterdir())
+    except OSError:
+        return True
+
+
+def _has_other_files(data_path: Path) -> bool:
+    """Whether a user's files are here. False if that cannot be known, because the directory may
+    then hide a cluster."""
+    try:
+        return any(
+            entry.name not in (OWN_DIRECTORY, "lost+found") or not entry.is_dir()
+            for entry in data_path.iterdir()
+        )
+    except OSError as error:
+        return isinstance(error, NotADirectoryError)
+
+
 def _mount_point_of(path: Path, mount_points: Sequence[Path]) -> Path:
     return next((place for place in (path, *path.parents) if place in mount_points), Path("/"))
 
@@ -76,7 +126,10 @@ def volume_warnings(
     home = Path(os.path.realpath(environment["KCLUSTER_HOME"]))
     mounted = {volume.mount_point for volume in data_volumes(environment, mount_points)}
     for unused in sorted(mounted - {_mount_point_of(home, mount_points)}):
-        yield f"the volume at {unused} is not used, because the data is in {home}."
+        if unused == Path(SHARED_PATH) and _has_other_files(unused) and not _has_cluster(unused):
+            yield f"the mount at {unused} has other files, so it is left alone and keeps no data."
+        else:
+            yield f"the volume at {unused} is not used, because the data is in {home}."
     for file in sorted(home.glob("*/cluster.json")):
         if file.parent.name != cluster:
             yield f"the volume also has the data of cluster {file.parent.name}, which does not run."
