@@ -82,7 +82,9 @@ def repair(cluster: ClusterName = DEFAULT_CLUSTER, timeout: wait.Timeout = None)
     """End all faults, and start all brokers.
 
     The command returns when all replicas are in sync. Unlike `kcluster reset`, it keeps the topics,
-    records, groups and settings, so an application can keep running between two tests.
+    records, groups and settings, so an application can keep running between two tests. It
+    leaves two steps to you: `kcluster reassign --throttle none` removes a throttle, and
+    `kcluster restart-broker` restarts a broker that hangs.
 
     \b
     kcluster repair

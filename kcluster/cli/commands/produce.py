@@ -87,7 +87,7 @@ def produce(
     partition: int | None = option(
         "-p, --partition N",
         "Partition of every record. By default it is chosen by the key; records without"
-        " a key are spread over all partitions.",
+        " a key stick to one partition until their batch is full or sent.",
         min=0,
     ),
     acks: AcksOption = Acks.ALL,
