@@ -28,6 +28,12 @@ OUTPUT_COORDINATOR = 0
 """The id of the coordinator in JSON output, if the broker ids do not begin at 0."""
 
 
+def process_name(process_id: int) -> str:
+    """The name of a process: "coordinator", "broker-2", "supervisor" or "registry"."""
+    names = {COORDINATOR: "coordinator", SUPERVISOR: "supervisor", REGISTRY: "registry"}
+    return names.get(process_id) or f"broker-{process_id}"
+
+
 def process_id_for_json(process: int, first_id: int) -> int:
     """Convert the bus address of a process to the id that JSON output shows for it.
 

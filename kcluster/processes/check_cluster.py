@@ -8,13 +8,13 @@ from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
+from kcluster.basics.process_ids import process_name
 from kcluster.basics.wording import pluralize
 from kcluster.errors import UsageError
 from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.diagnosis.texts import describe_warnings, explain_problems
 from kcluster.processes.check_machine import OK, WARNING, WRONG, DoctorFinding
 from kcluster.processes.datadir import certificates
-from kcluster.processes.datadir.workdir import process_name
 from kcluster.processes.network.listeners import (
     broker_port_problem,
     check_hosts_bindable,

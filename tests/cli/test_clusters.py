@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import json
+import os
 import shlex
 import shutil
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -120,3 +123,19 @@ def test_one_damaged_cluster_does_not_hide_the_others(home: Path, capsys: Output
     states = {entry["name"]: entry["state"] for entry in json.loads(text)["clusters"]}
     assert states == {"dev": "damaged", "other": "stopped"}
     assert "cluster.json is damaged" in errors
+
+
+def test_ls_imports_neither_the_servers_nor_asyncio(tmp_path: Path) -> None:
+    """They would be a third of all modules that the command imports."""
+    (tmp_path / "dev").mkdir()
+    (tmp_path / "dev" / "cluster.json").write_text('{"name": "dev"}')
+    code = """if True:
+        import sys
+        from kcluster.cli import main
+        assert main.run(["ls"]) == 0
+        print([name for name in sys.modules if name.startswith(("kcluster.core", "asyncio"))])"""
+    environment = os.environ | {"KCLUSTER_HOME": str(tmp_path)}
+    listed = subprocess.check_output([sys.executable, "-c", code], env=environment, text=True)
+    _, row, imported = listed.splitlines()
+    assert row.split()[:2] == ["dev", "stopped"]
+    assert imported == "[]"

@@ -27,9 +27,9 @@ from collections.abc import Iterator
 
 import msgspec
 
+from kcluster.basics.process_ids import process_name
 from kcluster.cli.reports.verdict import exit_code
 from kcluster.errors import UsageError
-from kcluster.processes.datadir.workdir import process_name
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect
 from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan

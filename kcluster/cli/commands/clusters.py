@@ -9,7 +9,7 @@ import typer
 
 from kcluster.basics import clock
 from kcluster.basics.entry_names import Entry
-from kcluster.basics.process_ids import SUPERVISOR
+from kcluster.basics.process_ids import SUPERVISOR, process_name
 from kcluster.cli.framework import output, project_guard
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -23,7 +23,7 @@ from kcluster.cli.framework.parameters import flag, option
 from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import traits
 from kcluster.errors import TimedOut, UsageError
-from kcluster.processes.datadir.workdir import Workdir, process_name
+from kcluster.processes.datadir.locked_directory import LockedDirectory
 from kcluster.supervisor_client.cluster_file import (
     await_cluster_file,
     lock_holder_pid,
@@ -160,7 +160,7 @@ def purge(
     links = filter(Path.is_symlink, own_entries(directory, Entry.IN_CLUSTER))
     targets = [link.resolve() for link in links]
     if directory.exists():  # an ephemeral cluster deletes its directory when it stops
-        Workdir.lock_and_load(cluster, directory).purge(permit)
+        LockedDirectory.lock_and_load(cluster, directory).purge(permit)
     output.success(f"cluster {cluster} is deleted")
     for target in targets:
         output.warning(f"the files in {target} stay, because only the link to them was deleted")

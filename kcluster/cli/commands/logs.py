@@ -8,14 +8,13 @@ from pathlib import Path
 import typer
 
 from kcluster.basics.clock import format_time_of_day
-from kcluster.basics.process_ids import CONTROLLER_NAMES
+from kcluster.basics.process_ids import CONTROLLER_NAMES, process_name
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.signal_handlers import interrupt_on_termination
 from kcluster.cli.framework.traits import traits
 from kcluster.errors import NotFound
-from kcluster.processes.datadir.workdir import process_name
 from kcluster.supervisor_client.find import recorded_cluster
 
 app = typer.Typer()

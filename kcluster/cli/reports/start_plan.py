@@ -11,7 +11,7 @@ from kcluster.cluster.local_connection import LocalConnection
 from kcluster.cluster.project.plan import ProjectPlan
 from kcluster.cluster.spec import ClusterSpec
 from kcluster.cluster.starting import check_same_options
-from kcluster.processes.datadir.directory_contents import adjust_for_move_or_copy
+from kcluster.processes.datadir.locked_directory import adjust_for_move_or_copy
 from kcluster.processes.datadir.metadata_check import require_current_metadata
 from kcluster.processes.network.broker_ports import refuse_fewer_brokers
 from kcluster.processes.supervisor.startup import describe_if_running, normalize_request

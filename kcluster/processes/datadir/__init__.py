@@ -1,7 +1,7 @@
 """This package keeps the directory of a cluster, and the files in it that are not Kafka's logs.
 
-workdir                locks the directory, and reads and writes cluster.json: begin here
-directory_contents     decides which cluster the files in a directory belong to
+workdir                prepares the directory for a start, and writes cluster.json: begin here
+locked_directory       locks the directory, decides whose its files are, and deletes the cluster
 metadata_check         refuses a start with missing or old metadata
 log_histories          lets the logs of a copy or a snapshot begin a history of their own
 leftovers              removes the directories that ephemeral clusters have left over

@@ -1,4 +1,4 @@
-"""The directory of a cluster: locks it, reads and writes cluster.json, and deletes it.
+"""The directory of a cluster while it starts and runs: writes cluster.json, and keeps the ports.
 
     <data home>/kcluster/<name>      the directory, or a link to another one (`--dir`)
       cluster.json                   settings, brokers and addresses; replaced atomically
@@ -8,18 +8,14 @@
       snapshots/                     see `snapshot_files.py`
       security/                      certificates, keys and passwords; only its owner may read it
 
-As long as it runs, the supervisor locks the file `lock` (flock(2)), and claims the directory.
-Earlier releases test only the file. The claim stays when that file is deleted. A lock that a user's
-script has on the directory means nothing to kcluster.
-
-`supervisor_client/directories.py` decides which directory a cluster uses, and `entries.py` there
-which of its entries are ours. `processes/network/` has the sockets.
+`locked_directory.py` locks and deletes the directory. `supervisor_client/directories.py` decides
+which directory a cluster uses, and `entries.py` there which of its entries are ours.
+`processes/network/` has the sockets.
 """
 
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import os
 from collections.abc import Collection, Sequence
 from pathlib import Path
@@ -28,16 +24,10 @@ import msgspec
 
 from kcluster.basics import clock
 from kcluster.basics.entry_names import Entry
-from kcluster.basics.paths import is_same_directory
-from kcluster.basics.process_ids import COORDINATOR, REGISTRY, SUPERVISOR
+from kcluster.basics.process_ids import process_name
 from kcluster.errors import UsageError
-from kcluster.processes.datadir.directory_contents import (
-    adjust_for_move_or_copy,
-    check_directory_usable,
-    refuse_other_clusters_dir,
-    require_directories,
-)
 from kcluster.processes.datadir.leftovers import remove_left_over_data
+from kcluster.processes.datadir.locked_directory import LockedDirectory, require_directories
 from kcluster.processes.datadir.log_histories import forget_log_histories
 from kcluster.processes.datadir.metadata_check import (
     continue_older_metadata,
@@ -49,58 +39,36 @@ from kcluster.processes.datadir.snapshot_files import finish_interrupted_restore
 from kcluster.processes.network.broker_ports import FIRST_PORT, BrokerPorts
 from kcluster.processes.network.registry_port import RegistryPort, is_registry_port_free
 from kcluster.processes.network.socket_directory import (
-    SocketDirectory,
     make_socket_directory,
-    remove_legacy_sockets,
     remove_orphaned_sockets,
 )
 from kcluster.processes.servers.shutdown_marker import mark_possibly_lossy
 from kcluster.supervisor_client.cluster_file import (
     BrokerEntry,
     ClusterFile,
-    lock_holder_pid,
-    read_cluster,
     read_if_locked,
     security_dir,
-    server_pid,
 )
-from kcluster.supervisor_client.deletion import Caller, DeletionPermit, permit_deletion
-from kcluster.supervisor_client.directories import (
-    ClusterInUse,
-    check_cluster_name,
-    choose_directory,
-    forget_directory,
-    is_data_missing,
-    record_directory,
-)
+from kcluster.supervisor_client.deletion import Caller, permit_deletion
+from kcluster.supervisor_client.directories import record_directory
 from kcluster.supervisor_client.entries import own_entries
-from kcluster.supervisor_client.find import require_local_name
-from kcluster.supervisor_client.option_names import start_hint
 from kcluster.supervisor_client.passwords import make_password, registry_token_file
 from kcluster.supervisor_client.removal import (
     delete_cluster_files,
     delete_own_directories,  # noqa: TID251 - the replicas of a removed broker have moved
 )
 from kcluster.wire.security import Security
-from kcluster.world import platform
 
 INCARNATION_BLOCK = 100
 """This many incarnation numbers are reserved in cluster.json at once, so that most starts of a
 process do not need an fsync."""
 
-SERVERS_END_S = 5
-"""How long servers may take to exit after their supervisor was killed."""
-
 REGISTRY_END_S = 0.5
 """How much later than the servers the schema registry may exit."""
 
-PROBES_END_S = 0.5
-"""How long a start tries to get a lock that no supervisor has. Commands take it for a moment, to
-find out whether the cluster runs."""
 
-
-class Workdir:
-    """A cluster directory that this process has locked. Create it with `lock_and_load`.
+class Workdir(LockedDirectory):
+    """A locked directory in which a cluster starts and runs. Create it with `lock_and_load`.
 
     lock_and_load --> (set up `cluster`) --> commit_start --> release | roll_back_start | purge
       |                                        |
@@ -108,99 +76,21 @@ class Workdir:
     """
 
     def __init__(self, directory: Path, cluster: ClusterFile) -> None:
-        self.directory = directory
-        self.cluster = cluster
-        self.original: Path | None = None
-        """The original directory, if this directory is a copy."""
-        self.notes: list[str] = []
-        """What the user should know about the directory when the cluster has started."""
-        self._lock_fd, self._directory_fd = _create_and_lock(cluster.name, directory)
+        super().__init__(directory, cluster)
         self._saved_json = b""
         """What this process has last written to cluster.json."""
-        self._created_dirs: list[Path] = []
-        """Directories that were created for a new cluster, the innermost first."""
-        self._permit_for_new: DeletionPermit | None = None
-        """The permit to delete the cluster again, if the directory had no cluster before."""
-        self._cluster_before = cluster
-        """The content of cluster.json before this start."""
-        self.is_fresh = False
-        """Whether the start deletes the data of an existing cluster."""
-        self._sockets: SocketDirectory | None = None
         self._broker_ports = BrokerPorts()
         self.registry_port = RegistryPort()
         self._next_incarnation = cluster.incarnations_reserved
 
     # --- lock and unlock ---------------------------------------------------------------
 
-    @classmethod
-    def lock_and_load(
-        cls,
-        name: str,
-        directory: Path | None = None,
-        *,
-        is_ephemeral: bool = False,
-        in_memory: bool = False,
-        is_fresh: bool = False,
-    ) -> Workdir:
-        """Lock the directory of the cluster, which is created if necessary, and read cluster.json.
-
-        Raises UsageError when the directory is in use, belongs to another cluster, has other files,
-        or is missing although it is recorded."""
-        require_local_name(check_cluster_name(name))
-        directory = choose_directory(
-            name, directory, is_ephemeral=is_ephemeral, in_memory=in_memory
-        )
-        if (stored := read_cluster(directory)) is None:
-            _require_no_supervisor(name, directory)
-            check_directory_usable(name, directory)
-        else:
-            refuse_other_clusters_dir(name, directory, stored)
-        begins_anew = is_data_missing(name)
-        created = [path for path in (directory, *directory.parents) if not path.exists()]
-        self = cls(directory, ClusterFile(name, is_ephemeral=is_ephemeral))
-        self._created_dirs = [directory] if is_ephemeral else created
-        if begins_anew:
-            self.notes.append(f"the data of cluster {name} was deleted, so it starts empty")
-        try:
-            self._load_cluster_file(is_fresh=is_fresh)
-        except UsageError:
-            self.abort_start()
-            raise
-        return self
-
     def _load_cluster_file(self, *, is_fresh: bool) -> None:
-        stored = read_cluster(self.directory)
-        if stored is None:
-            self._permit_for_new = permit_deletion(self.directory, "purge", Caller.UNASKED)
-            return
-        self._cluster_before = stored
-        cluster, self.original = adjust_for_move_or_copy(self.cluster.name, self.directory, stored)
-        if self.original is not None:
-            self.notes.append(f"a copy of {self.original}, with ports and a cluster id of its own")
-        if stored.sockets and self.original is None:  # the last supervisor was killed
-            remove_legacy_sockets(stored.sockets, stored.supervisor_pid)
-            remove_orphaned_sockets()
-            self._await_old_servers_exit(stored)
-        self.is_fresh = is_fresh
-        if not is_fresh:
-            self.cluster = cluster
-            self._next_incarnation = cluster.incarnations_reserved
+        super()._load_cluster_file(is_fresh=is_fresh)
+        self._next_incarnation = self.cluster.incarnations_reserved
 
     def _await_old_servers_exit(self, stored: ClusterFile) -> None:
-        """Wait until the servers of a killed supervisor have exited.
-
-        The kernel kills them, but they need a moment to exit. Meanwhile they still use their data
-        and their ports."""
-
-        def running_servers() -> list[int]:
-            return [id for id in stored.server_ids if server_pid(self.data_dir(id)) is not None]
-
-        have_exited = clock.wait_until(lambda: not running_servers(), SERVERS_END_S)
-        running = [] if have_exited else running_servers()
-        if running:
-            why = f"a {process_name(running[0])} whose supervisor was killed still runs"
-            hint = f"kcluster down --force -c {self.cluster.name}"
-            raise UsageError(f"{self.data_dir(running[0])} is in use", why, hint)
+        super()._await_old_servers_exit(stored)
         if port := stored.registry_port:  # After the timeout, another program has the port.
             clock.wait_until(lambda: is_registry_port_free(stored, port), REGISTRY_END_S)
 
@@ -259,28 +149,7 @@ class Workdir:
         if "cluster.json" in names:
             replace_file(self.directory / "cluster.json", self._saved_json, durable=True)
         if "lock" in names:
-            path = self.directory / "lock"
-            path.unlink(missing_ok=True)
-            if (lock_fd := _try_lock_file(path)) is not None:
-                os.close(self._lock_fd)
-                self._lock_fd = lock_fd
-                _write_pid(lock_fd)
-
-    def is_at_original_path(self) -> bool:
-        """Whether the directory still has the path at which it was locked."""
-        try:
-            if os.path.samestat(os.fstat(self._directory_fd), self.directory.stat()):
-                return True
-            # Some file systems (9p, FUSE) may change the inode number of a directory at any time.
-            stored = read_cluster(self.directory)
-        except (FileNotFoundError, NotADirectoryError):
-            return False
-        except (OSError, UsageError):  # a read error does not mean that it was moved
-            return True
-        # A stopped cluster has no sockets, and neither has a start that is refused early.
-        if stored is None or not stored.sockets:
-            return False
-        return stored.sockets == self.cluster.sockets
+            self._replace_lock_file()
 
     def release(self) -> None:
         """Remove the addresses from cluster.json and unlock the directory.
@@ -313,46 +182,13 @@ class Workdir:
             self.save_cluster_file()
         self._unlock()
 
-    def abort_start(self) -> None:
-        """Unlock the directory.
-
-        Delete a cluster that was just created, and leave an existing cluster unchanged. Call this
-        when no process was started."""
-        self._remove_socket_dir()
-        # Another directory may have this path by now, for example because a disk was mounted there.
-        if self._permit_for_new and self.is_at_original_path():
-            self._delete_cluster(self._permit_for_new, self._created_dirs)
-        self._unlock()
-
-    def purge(self, permit: DeletionPermit) -> None:
-        """Delete the cluster with all its data."""
-        self._remove_socket_dir()
-        self._delete_cluster(permit, [self.directory])
-        self._unlock()
-
-    def _delete_cluster(self, permit: DeletionPermit, directories: Sequence[Path]) -> None:
-        """Delete the files of the cluster, and then these directories if they are empty."""
-        assert is_same_directory(permit.directory, self.directory), "the permit is for this cluster"
-        delete_cluster_files(permit)
-        forget_directory(self.cluster.name, self.directory)
-        (self.directory / "lock").unlink(missing_ok=True)
-        with contextlib.suppress(OSError):
-            for path in directories:
-                path.rmdir()
-
     def _has_topics(self) -> bool:
         return bool(own_entries(self.directory, Entry.BROKER, Entry.ANY_PARTITION))
-
-    def _remove_socket_dir(self) -> None:
-        if self._sockets is not None:
-            self._sockets.remove()
-            self._sockets = None
 
     def _unlock(self) -> None:
         self._broker_ports.close()
         self.registry_port.close()
-        os.close(self._directory_fd)
-        os.close(self._lock_fd)
+        super()._unlock()
 
     @property
     def security_dir(self) -> Path:
@@ -428,9 +264,6 @@ class Workdir:
 
     # --- paths and addresses --------------------------------------------------------------
 
-    def data_dir(self, process_id: int) -> Path:
-        return self.directory / process_name(process_id)
-
     def log_path(self, process_id: int) -> Path:
         return self.directory / "logs" / f"{process_name(process_id)}.log"
 
@@ -457,62 +290,3 @@ class Workdir:
         do."""
         with contextlib.suppress(OSError):
             Path(self.cluster.sockets, f"{process_id}-{incarnation}").unlink()
-
-
-def process_name(process_id: int) -> str:
-    """The name of a process: "coordinator", "broker-2", "supervisor" or "registry"."""
-    names = {COORDINATOR: "coordinator", SUPERVISOR: "supervisor", REGISTRY: "registry"}
-    return names.get(process_id) or f"broker-{process_id}"
-
-
-# --- small parts --------------------------------------------------------------------------
-
-
-def _create_and_lock(name: str, directory: Path) -> tuple[int, int]:
-    """Create the directory if necessary, lock its file `lock`, and claim the directory.
-
-    Returns their descriptors in this order. Raises ClusterInUse when another process has a lock."""
-    for _ in clock.attempts_within(PROBES_END_S, pause_s=0.001):
-        _require_no_supervisor(name, directory)
-        try:
-            directory.mkdir(parents=True, exist_ok=True)
-            lock_fd = _try_lock_file(directory / "lock")
-        except OSError as error:
-            hint = start_hint(directory="PATH")
-            raise UsageError(f"cannot use {directory}", error.strerror or "", hint) from error
-        if lock_fd is not None:
-            if (directory_fd := platform.claim_directory(directory)) is not None:
-                _write_pid(lock_fd)
-                return lock_fd, directory_fd
-            os.close(lock_fd)
-    raise _in_use_error(name, directory, pid=0)
-
-
-def _require_no_supervisor(name: str, directory: Path) -> None:
-    if (pid := lock_holder_pid(directory)) is not None:
-        raise _in_use_error(name, directory, pid)
-
-
-def _in_use_error(name: str, directory: Path, pid: int) -> ClusterInUse:
-    what = f"{directory} is in use (pid {pid})" if pid else f"{directory} is in use"
-    return ClusterInUse(
-        what, f"a supervisor of cluster {name} uses it", f"kcluster status -c {name}"
-    )
-
-
-def _try_lock_file(path: Path) -> int | None:
-    """Create the file if necessary, lock it, and return its descriptor.
-
-    Returns None when another process has the lock, or has deleted the file meanwhile."""
-    fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
-    with contextlib.suppress(BlockingIOError):
-        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        if os.fstat(fd).st_nlink:
-            return fd
-    os.close(fd)
-    return None
-
-
-def _write_pid(lock_fd: int) -> None:
-    os.ftruncate(lock_fd, 0)
-    os.pwrite(lock_fd, str(os.getpid()).encode(), 0)

@@ -16,10 +16,9 @@ from collections.abc import Callable, Sequence
 import msgspec
 
 from kcluster.basics.clock import monotonic_ms
-from kcluster.basics.process_ids import COORDINATOR, REGISTRY, bus_address_of_id
+from kcluster.basics.process_ids import COORDINATOR, REGISTRY, bus_address_of_id, process_name
 from kcluster.errors import InvalidInput, NotFound, NotRunning, UsageError
 from kcluster.observe.files.partition_names import stored_partitions
-from kcluster.processes.datadir.workdir import process_name
 from kcluster.processes.servers.server import FAULT_INJECTION, allows_disk_faults
 from kcluster.processes.supervisor.advance_clock import ClockCommands
 from kcluster.processes.supervisor.event_recorder import Fields

@@ -18,10 +18,9 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.clock import monotonic_ms, wall_ms
-from kcluster.basics.process_ids import COORDINATOR
+from kcluster.basics.process_ids import COORDINATOR, process_name
 from kcluster.errors import CorruptLogError, NotRunning, UsageError
 from kcluster.processes.datadir import snapshot_files as files
-from kcluster.processes.datadir.workdir import process_name
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.snapshot_messages import Seal

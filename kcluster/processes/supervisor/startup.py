@@ -23,12 +23,12 @@ import msgspec
 
 from kcluster.basics import extras
 from kcluster.basics.limits import DEFAULT_BROKERS
-from kcluster.basics.process_ids import SUPERVISOR
+from kcluster.basics.process_ids import SUPERVISOR, process_name
 from kcluster.config.principal_settings import stored_setting_warnings
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.processes.datadir import certificates
 from kcluster.processes.datadir.small_files import open_process_log
-from kcluster.processes.datadir.workdir import Workdir, process_name
+from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.inherited_state import detach_stdin_and_stdout
 from kcluster.processes.network.listeners import (
     apply_listener_options,

@@ -33,12 +33,12 @@ from random import Random
 import msgspec
 
 from kcluster.basics.clock import monotonic_ms, wall_ms
-from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
+from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR, process_name
 from kcluster.basics.wording import format_duration, pluralize
 from kcluster.core import traces
 from kcluster.core.turn import Event, MessageReceived, OutgoingMessage
 from kcluster.processes.datadir.journal import Journal
-from kcluster.processes.datadir.workdir import Workdir, process_name
+from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.network.listeners import broker_binds
 from kcluster.processes.servers.server import ServerArguments
 from kcluster.processes.servers.zygote import ENTRIES

@@ -31,7 +31,7 @@ from kcluster.cluster import Cluster
 from kcluster.cluster.spec import ClusterSpec, parse_topic_option
 from kcluster.errors import CheckFailed, InvalidInput, NotFound, TimedOut, Unhealthy
 from kcluster.observe.files.record_file import file_format_warning
-from kcluster.processes.datadir.workdir import Workdir
+from kcluster.processes.datadir.locked_directory import LockedDirectory
 from kcluster.tools.trials.checker import verdict
 from kcluster.tools.trials.checker.history import Histories, History, Problem
 from kcluster.tools.trials.checker.profile import initial_pace, learn_profile
@@ -122,7 +122,7 @@ def run_test_plan(
         # If a trial has several runs, only the reported run keeps its cluster.
         for name in setup.kept_clusters.keys() - reported:
             with contextlib.suppress(NotFound):  # The cluster has not started.
-                Workdir.lock_and_load(name).purge(setup.kept_clusters[name])
+                LockedDirectory.lock_and_load(name).purge(setup.kept_clusters[name])
     keeps_histories = plan.keep or report.verdict != "ok"
     report = replace(
         report,

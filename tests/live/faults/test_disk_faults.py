@@ -11,8 +11,7 @@ from random import Random
 
 import pytest
 
-from kcluster.basics.process_ids import COORDINATOR
-from kcluster.processes.datadir.workdir import process_name
+from kcluster.basics.process_ids import COORDINATOR, process_name
 from kcluster.processes.supervisor.power_failure import damage_unsynced_files
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.faults import DiskFault

@@ -98,7 +98,7 @@ def test_a_start_finishes_an_interrupted_restore_unless_it_is_fresh(is_fresh: bo
 def test_a_fresh_start_deletes_nothing_while_a_server_of_a_killed_supervisor_runs(
     monkeypatch: pytest.MonkeyPatch, server: str
 ) -> None:
-    monkeypatch.setattr("kcluster.processes.datadir.workdir.SERVERS_END_S", 0)
+    monkeypatch.setattr("kcluster.processes.datadir.locked_directory.SERVERS_END_S", 0)
     directory = killed_cluster()
     change_cluster_file(directory, sockets=str(directory / "sockets"))
     create_files(directory, "coordinator/lock")

@@ -7,11 +7,10 @@ import zlib
 from collections.abc import Iterator
 from typing import Any
 
-from kcluster.basics.process_ids import COORDINATOR
+from kcluster.basics.process_ids import COORDINATOR, process_name
 from kcluster.check.history import ClientHistory
 from kcluster.core.turn import Replace, StateMachine
 from kcluster.errors import CorruptLogError
-from kcluster.processes.datadir.workdir import process_name
 from kcluster.processes.servers.shutdown_marker import CLEAN_MARKER
 from kcluster.sim.clients.sim_client import SimClient, SimRequest
 from kcluster.sim.cluster import SimCluster, StateMachineArguments
