@@ -29,11 +29,11 @@ from kcluster.cli.framework.traits import traits
 from kcluster.cli.records import transport_and_errors
 from kcluster.cli.records.consume_session import (
     ALONE_POLL_MS,
-    MEMBER_POLL_MS,
     WAIT_FOR_TOPIC,
     ConsumeSession,
     Isolation,
 )
+from kcluster.cli.records.output_pipe import MEMBER_POLL_MS
 from kcluster.cli.reports.search_progress import GrepSearch
 from kcluster.client import position_parser
 from kcluster.client.consumer import Consumer

@@ -5,6 +5,7 @@ produce_input         reads the lines of `produce`, and warns of a wrong format
 target_topic          compares the topic of `produce` with its name and its records
 sender                sends records, and counts those that are written
 consume_session       decides what `consume` reads, at which rate, and when it ends
+output_pipe           keeps a group from committing once the reader of a pipe has gone
 consume_share         reads as a member of a share group
 consume_masked        masks the records of `consume`, with the rules and the checks of `copy`
 """

@@ -9,7 +9,8 @@ from kcluster.basics.command_hints import shell_quote
 from kcluster.cli.framework import output
 from kcluster.cli.framework.admin_access import open_admin
 from kcluster.cli.framework.signal_handlers import catch_interrupts
-from kcluster.cli.records.consume_session import MEMBER_POLL_MS, WAIT_FOR_TOPIC, ConsumeSession
+from kcluster.cli.records.consume_session import WAIT_FOR_TOPIC, ConsumeSession
+from kcluster.cli.records.output_pipe import MEMBER_POLL_MS
 from kcluster.client.runners.driver import Transport
 from kcluster.client.share_consumer import ShareConsumer
 from kcluster.client_core.consumer_types import OffsetSpecType

@@ -18,6 +18,7 @@ SCRIPTS: Final = (
     "kafka-configs",
     "kafka-get-offsets",
     "kafka-broker-api-versions",
+    "kafka-producer-perf-test",
 )
 
 OTHER_SCRIPTS: Final = (
@@ -117,7 +118,6 @@ MISSING_SCRIPTS: Final = {
     ),
     "kafka-log-dirs": ("this shows the size of each replica", _STATUS),
     "kafka-metadata-quorum": ("one coordinator has the metadata", _STATUS),
-    "kafka-producer-perf-test": ("", "kcluster bench produce --help"),
     "kafka-reassign-partitions with --execute": (
         "this only prints the plan; without --dry-run, it moves the replicas",
         "kcluster reassign -f {file}{cluster} --dry-run",

@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from kcluster.cli.framework import output
-from kcluster.cli.records.consume_session import MEMBER_POLL_MS, OutputPipe
+from kcluster.cli.records.output_pipe import MEMBER_POLL_MS, OutputPipe
 from kcluster.cli.scripts.clients import (
     BOOTSTRAP_SERVER,
     COMMAND_CONFIG,

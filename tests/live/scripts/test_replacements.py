@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.cli.scripts.catalog import MISSING_SCRIPTS, SCRIPTS
+from kcluster.cli.scripts.catalog import MISSING_SCRIPTS
 from kcluster.cli.scripts.replacements import find_replacement
 from tests.support import commands
 from tests.support.live.clusters import LiveCluster
@@ -26,7 +26,6 @@ TO = "--bootstrap-server ADDRESS"
 TOOL = "kafka-run-class org.apache.kafka.tools"
 RECORDS = "one\ntwo\nthree\n"
 SCHEMA = '{"type": "record", "name": "Order", "fields": [{"name": "id", "type": "int"}]}'
-PERF_TEST = "kafka-producer-perf-test"
 
 
 def kcluster(line: str) -> str:
@@ -356,8 +355,6 @@ def produce_until_printed(user: User, output: Path, arguments: str) -> set[str]:
     ".{100}\n",
 )
 def writes_one_record(user: User, line: str, pattern: str) -> None:
-    if "ProducerPerformance" in line and PERF_TEST not in SCRIPTS:
-        pytest.skip(f"kcluster does not have {PERF_TEST}")
     user.shared_cluster()
     user.follow(f"{line} --topic orders", stdin="typed\n")
     assert re.fullmatch(RECORDS + pattern, user.records())
@@ -393,15 +390,12 @@ def reads_avro(user: User, option: str, first: str) -> None:
     assert output.read_text().splitlines()[0] == first
 
 
-ROWS = [row for row in MISSING_SCRIPTS if row != PERF_TEST]
-
-
 def test_each_row_has_an_effect_and_each_effect_a_row() -> None:
-    assert EFFECTS.keys() == set(ROWS)
+    assert EFFECTS.keys() == MISSING_SCRIPTS.keys()
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("row", ROWS)
+@pytest.mark.parametrize("row", MISSING_SCRIPTS)
 def test_the_hint_does_what_the_line_has_meant(row, request, tmp_path, monkeypatch) -> None:
     monkeypatch.chdir(tmp_path)
     EFFECTS[row](User(row, request))

@@ -39,6 +39,8 @@ def any_value(kind: Any, source: random.Random) -> Any:
     origin = typing.get_origin(kind)
     if origin in (types.UnionType, typing.Union):
         return any_value(source.choice(typing.get_args(kind)), source)
+    if origin is typing.Literal:
+        return source.choice(typing.get_args(kind))
     if origin is list:
         [element] = typing.get_args(kind)
         return [any_value(element, source) for _ in range(source.choice((0, 1, 3)))]

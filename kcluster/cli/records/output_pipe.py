@@ -1,0 +1,50 @@
+"""How `kcluster consume` and `kafka-console-consumer` notice that they are to stop."""
+
+from __future__ import annotations
+
+import os
+import select
+import stat
+
+from kcluster.client.consumer import Consumer
+
+MEMBER_POLL_MS = 100
+"""How long a poll may take in a group, where a member notices Ctrl-C only between two polls."""
+
+FIRST_READ_MS = 200
+"""How long the reader of a pipe has to close it after the first records, as `head` does, before
+these count as processed. A group that has offsets would otherwise commit them at once."""
+
+
+class OutputPipe:
+    """Keeps a member of a group from committing once the reader of standard output has gone.
+
+    A pipe takes hundreds of records at once, so a successful write does not show that they were
+    read. Nothing changes for a terminal or a file.
+    """
+
+    def __init__(self) -> None:
+        self.is_closed = False
+        self._is_pipe = stat.S_IFMT(os.fstat(1).st_mode) in (stat.S_IFIFO, stat.S_IFSOCK)
+        self._has_written = False
+
+    def check(self, consumer: Consumer, *, after_write: bool = False) -> None:
+        """If the pipe is closed, take back the offsets that are not committed yet.
+
+        Call this before each poll, and after each write, also a failed one. Do not call it after
+        Ctrl-C, which also ends a reader that has read everything."""
+        group = consumer._core.group
+        if group is None or not self._is_pipe:
+            return
+        poller = select.poll()
+        poller.register(1, select.POLLERR)
+        is_first_write = after_write and not self._has_written
+        self._has_written |= after_write
+        self.is_closed = bool(poller.poll(FIRST_READ_MS if is_first_write else 0))
+        if self.is_closed:
+            with consumer._lock_core():
+                kept = {
+                    tp: group.offsets.committed.get(tp, group.consumer.first_read_offset(tp))
+                    for tp in group.offsets.uncommitted
+                }
+                group.commit(kept, consumer._now_ms())
