@@ -10,11 +10,11 @@ import typer
 from kcluster.basics.clock import format_time_of_day
 from kcluster.basics.process_ids import CONTROLLER_NAMES, process_name
 from kcluster.cli.framework import output
-from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName
+from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, parse_broker_ids
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.signal_handlers import interrupt_on_termination
 from kcluster.cli.framework.traits import traits
-from kcluster.errors import NotFound
+from kcluster.errors import InvalidInput, NotFound
 from kcluster.supervisor_client.find import recorded_cluster
 
 app = typer.Typer()
@@ -36,11 +36,20 @@ def logs(
     cluster: ClusterName = DEFAULT_CLUSTER,
     follow: bool = flag("-f, --follow", "Keep running, and print new lines."),
     lines: int = option("-n, --lines N", "How many of the newest lines to print.", 50, min=0),
+    requests: bool = flag(
+        "--requests", "Follow the requests that clients send to these brokers, until Ctrl-C."
+    ),
 ) -> None:
     """Show log messages of the processes of a cluster.
 
+    With --requests, each request gets a line with its client id, API, topics or group, errors and
+    duration, and one more if it still waits after 3 s. Fetches without records and the TUI's own
+    requests are left out. No line has records, passwords or values of settings. Brokers are slower
+    while this runs.
+
     \b
     kcluster logs 2 coordinator -f
+    kcluster logs --requests
     """
     directory, cluster_file = recorded_cluster(cluster)
     valid = ["supervisor", "coordinator"]
@@ -53,6 +62,9 @@ def logs(
         if name not in valid:
             why = f"there are logs of {', '.join(valid)}"
             raise NotFound(f"there is no log of {name}", why, "kcluster logs")
+    if requests:
+        _follow_requests(cluster, names if who else [])
+        return
     tails = [_LogFileTail(directory / "logs" / f"{name}.log", name) for name in names]
     merged = [line for tail in tails for line in tail.read_new_lines()]
     merged.sort(key=lambda line: line[0])
@@ -63,6 +75,23 @@ def logs(
         time.sleep(FOLLOW_S)
         for _, text in sorted(line for tail in tails for line in tail.read_new_lines()):
             output.print_line(text)
+
+
+def _follow_requests(cluster: str, names: list[str]) -> None:
+    from kcluster.cluster.process_connections import ProcessConnections
+    from kcluster.observe.request_log import follow_requests
+
+    if others := [name for name in names if not name.startswith("broker-")]:
+        what = f"--requests is for brokers, not for the {others[0]}"
+        raise InvalidInput(
+            what, "clients send their requests to brokers", "kcluster logs --requests"
+        )
+    brokers = parse_broker_ids(names)
+    with ProcessConnections.for_cluster(cluster) as connections:
+        for line in follow_requests(
+            connections.control, connections.bus_client, brokers, output.note
+        ):
+            output.print_line(line)
 
 
 class _LogFileTail:

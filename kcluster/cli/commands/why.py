@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -12,7 +13,7 @@ from msgspec.structs import asdict, replace
 
 from kcluster.basics.command_hints import command_with_name, make_hints_runnable
 from kcluster.basics.partitions import NO_LEADER, SHARE_STATE_TOPIC, TopicPartition
-from kcluster.basics.wording import printable, similar_names
+from kcluster.basics.wording import duration_text, printable, similar_names
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, parse_since_ms
 from kcluster.cli.framework.parameters import argument, option
@@ -58,6 +59,7 @@ def why(
     If the cluster runs, it adds what is wrong now and the way back, and a transaction that holds
     back consumers with read_committed.
     For a topic, it does so for each partition; JSON has them in the list `partitions`.
+    For one partition, it also prints what the leader has sent to each follower and heard from it.
 
     For a group, it prints who joined, left or was too late, which partitions moved, and for how
     long nobody read them. That time ends with the assignment, before the client's first fetch, and
@@ -105,6 +107,8 @@ def why(
         if lock_holder_pid(directory) is None:
             return
         led = _explain_present_state(partitions, cluster)
+        if led and partitions[0].topic != partition:
+            _explain_followers(led[0], cluster)
         if led:
             _explain_open_transactions(led, cluster)
             if _has_share_state(directory):
@@ -168,6 +172,29 @@ def _explain_present_state(
         output.print_line(make_hints_runnable(line))
     running = {broker.id for broker in snapshot.brokers if broker.state == "running"}
     return [status.tp for status in statuses if status.leader in running]
+
+
+def _explain_followers(tp: TopicPartition, cluster: str) -> None:
+    """Print the leader's view of each follower of a partition."""
+    from kcluster.cluster.process_connections import ProcessConnections
+    from kcluster.supervisor_client.control import running_brokers
+    from kcluster.wire.bus.monitoring import DescribeReplicas, Replicas
+
+    with ProcessConnections.for_cluster(cluster) as connections:
+        brokers = running_brokers(connections.control.process_states())
+        request = partial(DescribeReplicas, followers_of=tp)
+        responses = connections.bus_client.request_all(brokers, request, REQUEST_MS)
+    for leader, (response, _) in responses.items():
+        assert isinstance(response, Replicas)
+        for follower in response.followers:
+            sent = f"sent up to offset {follower.sent_offset}"
+            facts = ["no stream is open" if follower.sent_offset is None else sent]
+            if follower.silent_ms is None:
+                facts.append("not heard in this epoch")
+            else:
+                facts.append(f"acknowledged up to {follower.acknowledged_offset}")
+                facts.append(f"last heard {duration_text(follower.silent_ms)} ago")
+            output.print_line(f"leader {leader} to follower {follower.broker}: {', '.join(facts)}")
 
 
 def _unaccepted_records_since(

@@ -294,6 +294,7 @@ class BrokerCore:
             monitoring.DescribeReplicas: self.status.describe_replicas,
             monitoring.DescribeConnections: self.status.describe_connections,
             monitoring.DescribeRequests: self.status.describe_requests,
+            monitoring.ReadRequestLog: self.status.read_request_log,
             monitoring.DescribeReaders: self.status.describe_readers,
             monitoring.DescribeLags: self.status.describe_lags,
             monitoring.DescribeImage: self.status.describe_image,
@@ -385,13 +386,19 @@ class BrokerCore:
         self._events[PasswordCheckJob] = PasswordCheckJob.on_done
 
     def after_writes(self, turn: Turn) -> None:
+        """Do what had to wait for the writes of this turn, in stages. Most turns have nothing for
+        most parts, so a stage looks at an attribute before it calls one, which costs less."""
         if not self.has_started:
             self.start(turn)
             return
-        # Most turns have nothing for most parts. A look at an attribute costs less than a call.
+        self._confirm_file_changes(turn)
+        self._advance_dirty_replicas(turn)
+        self._send_to_other_processes(turn)
+        self._continue_waiting_work(turn)
+
+    def _confirm_file_changes(self, turn: Turn) -> None:
+        """Tell the parts that change files in steps that their last step is on disk."""
         compactions = self.periodic_tasks.compactions
-        roles = self.roles
-        incoming = self.incoming
         if compactions.swap is not None:
             compactions.on_writes_done(turn)
         if self.replica_set.moved or self.checkpoints.depending:
@@ -400,8 +407,11 @@ class BrokerCore:
             self.log_portions.end_portion(turn)
         if self._first_flushes.changed_logs:
             self._first_flushes.end_portion(turn)
-        if roles.has_applied:
-            roles.create_deferred_replicas(turn)
+        if self.roles.has_applied:
+            self.roles.create_deferred_replicas(turn)
+
+    def _advance_dirty_replicas(self, turn: Turn) -> None:
+        """Move the positions and high watermarks, and respond to the requests that waited."""
         pending_work = self.pending_work
         while pending_work.replicas:
             dirty = pending_work.replicas
@@ -411,9 +421,13 @@ class BrokerCore:
                 # The replica may have been deleted, and created anew, in this very turn.
                 if self.state.replicas.get(replica.tp) is replica:
                     self._advance_replication(replica, turn)
+
+    def _send_to_other_processes(self, turn: Turn) -> None:
+        """Push to followers, acknowledge to leaders, and propose ISRs to the controller."""
         for peer in self.outgoing.peers.values():
             if peer.queue:
                 self.outgoing.push(peer, turn)
+        pending_work = self.pending_work
         if pending_work.with_tail:
             for replica in pending_work.with_tail:
                 if replica.leader is not None:
@@ -423,12 +437,16 @@ class BrokerCore:
                     # committed. `after_writes` is called again after the write.
                     pending_work.mark_dirty(replica)
             pending_work.with_tail.clear()
-        if incoming.to_ack or incoming.to_open:
-            incoming.send_acks_and_opens(turn)
+        if self.incoming.to_ack or self.incoming.to_open:
+            self.incoming.send_acks_and_opens(turn)
         if self.checkpoints.moved_starts:
             self.checkpoints.write_log_starts(turn)
-        if roles.proposing:
-            roles.send_isr_proposals(turn)
+        if self.roles.proposing:
+            self.roles.send_isr_proposals(turn)
+
+    def _continue_waiting_work(self, turn: Turn) -> None:
+        """Serve the woken requests, and take the next step of a shutdown or a compaction."""
+        pending_work = self.pending_work
         while pending_work.woken:
             woken = pending_work.woken
             pending_work.woken = {}
@@ -439,6 +457,7 @@ class BrokerCore:
         if self.state.is_closing:
             self.shutdown.advance_stage(turn)
             self.has_stopped = self.shutdown.is_complete
+        compactions = self.periodic_tasks.compactions
         if compactions.swap is not None:
             compactions.advance_segment_swap(turn)
 

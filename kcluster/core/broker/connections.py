@@ -42,6 +42,7 @@ from kcluster.wire.messages.api_versions import ApiVersionsResponse
 if TYPE_CHECKING:
     from kcluster.config import Settings
     from kcluster.core.broker.quotas.quotas import QuotaMeter
+    from kcluster.core.broker.request_log import RequestLog
     from kcluster.core.broker.request_outcomes import RequestOutcomes
 
 BUS_CLIENT_MS: Final = 10_000
@@ -154,12 +155,15 @@ class Call(msgspec.Struct, eq=False):
             response = self.metered.throttle(self, response, turn.now_ms)
         error_codes: list[int] = []
         body = encode_parts(response, version, error_codes)
-        if error_codes:
-            self.record_errors(turn, response)
+        if error_codes or self._connections.request_log is not None:
+            self.record_response(turn, response)
         self.respond_encoded(turn, body)
 
-    def record_errors(self, turn: Turn, response: Message) -> None:
-        """Let the broker remember the permanent errors in the response to a TCP client."""
+    def record_response(self, turn: Turn, response: Message) -> None:
+        """Let the broker remember the permanent errors in the response to a TCP client, and pass
+        the response to the request log, if there is one."""
+        if (request_log := self._connections.request_log) is not None:
+            request_log.note_response(self.connection, self.header, response)
         if self.connection.number >= 0:
             self._connections.outcomes.record_errors(
                 self.header,
@@ -191,7 +195,7 @@ class Call(msgspec.Struct, eq=False):
         acks=0). Only the end of the connection can tell the client."""
         if self.response_filter is not None:
             response = self.response_filter.apply(response)
-        self.record_errors(turn, response)
+        self.record_response(turn, response)
         self.close_connection(turn)
 
     def close_connection(self, turn: Turn) -> None:
@@ -219,6 +223,8 @@ class ClientConnections:
     def __init__(self, files: Files, outcomes: RequestOutcomes) -> None:
         self._files = files
         self.outcomes = outcomes
+        self.request_log: RequestLog | None = None
+        """None unless `kcluster logs --requests` runs."""
         self.by_number: dict[int, Connection] = {}
         self.gate_of: Callable[[Connection], AuthenticationGate] | None = None
         """Makes the gate of a new TCP connection. None when clients need not authenticate."""
@@ -252,6 +258,8 @@ class ClientConnections:
                     first.when_next()
                 return
             calls.popleft()
+            if self.request_log is not None:
+                self.request_log.end(first, turn)
             if first.mute_ms:
                 before = self.throttled
                 self.throttled = monitoring.ThrottleCounters(

@@ -61,10 +61,9 @@ def forward(forwards: RequestForwarder, call: Call, request: Message, turn: Turn
         elif call.needs_decoded_response:
             call.respond(later_turn, decode(APIS[key].response_class, body, version))
         else:
-            if call.connection.number >= 0:
-                # The controller's response needs no limit: each element has at least one byte.
-                response = decode(APIS[key].response_class, body, version, max_objects=len(body))
-                call.record_errors(later_turn, response)
+            # The controller's response needs no limit: each element has at least one byte.
+            response = decode(APIS[key].response_class, body, version, max_objects=len(body))
+            call.record_response(later_turn, response)
             call.respond_encoded(later_turn, [bytes(body)])
 
     timeout_ms = min(getattr(request, "timeout_ms", UNTIMED_MS), LONGEST_MS)

@@ -14,6 +14,7 @@ import msgspec
 from kcluster.basics.partitions import TopicPartition
 from kcluster.core.broker import client_usage
 from kcluster.core.metadata import records
+from kcluster.core.replication.follower_progress import NEVER, FollowerProgress
 from kcluster.core.replication.replica import Replica
 from kcluster.core.state_watchers import Watchers, WatchersDue
 from kcluster.core.turn import MessageReceived, Turn
@@ -70,7 +71,14 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
     def describe_replicas(
         self, message: monitoring.DescribeReplicas, received: MessageReceived, turn: Turn
     ) -> None:
-        turn.send(received.source, self._full_status(message.request, 0, turn))
+        status = self._full_status(message.request, 0, turn)
+        if message.followers_of is not None:
+            replica = self._state.replicas.get(TopicPartition(*message.followers_of))
+            if replica is not None and replica.leader is not None:
+                followers = replica.leader.followers.values()
+                described = [_describe_follower(follower, turn.now_ms) for follower in followers]
+                status = msgspec.structs.replace(status, followers=described)
+        turn.send(received.source, status)
 
     def describe_connections(
         self, message: monitoring.DescribeConnections, received: MessageReceived, turn: Turn
@@ -86,6 +94,15 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
     ) -> None:
         requests = self._connections.outcomes.describe()
         turn.send(received.source, monitoring.Requests(message.request, requests))
+
+    def read_request_log(
+        self, message: monitoring.ReadRequestLog, received: MessageReceived, turn: Turn
+    ) -> None:
+        from kcluster.core.broker.request_log import RequestLog  # noqa: PLC0415 - rarely needed
+
+        log = self._connections.request_log or RequestLog(self._state, turn.now_ms)
+        self._connections.request_log = log
+        turn.send(received.source, log.read(message, turn))
 
     def describe_readers(
         self, message: monitoring.DescribeReaders, received: MessageReceived, turn: Turn
@@ -247,6 +264,16 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
             stalled_by=leader.stalled_by() if leader else [],
             throttled=self._outgoing.throttles.throttled_followers(leader) if leader else [],
         )
+
+
+def _describe_follower(follower: FollowerProgress, now_ms: int) -> monitoring.FollowerState:
+    was_heard = follower.heard_ms != NEVER
+    return monitoring.FollowerState(
+        broker=follower.broker_id,
+        sent_offset=None if follower.stream is None else follower.stream.pushed_end,
+        acknowledged_offset=follower.log_end if was_heard else None,
+        silent_ms=now_ms - follower.heard_ms if was_heard else None,
+    )
 
 
 def _oldest_transaction(replica: Replica) -> monitoring.OldestTransaction | None:

@@ -38,6 +38,8 @@ class FollowerProgress(msgspec.Struct, eq=False):
     caught_up_ms: int = NEVER
     """When the follower last had all records of the leader. For members of the ISR, a new leader
     begins with the current time, as in Kafka."""
+    heard_ms: int = NEVER
+    """When the follower last opened a stream or acknowledged. Only `kcluster why` reads this."""
     target_end: int = UNKNOWN
     target_ms: int = NEVER
     newest_stream: tuple[int, int] = (0, 0)
@@ -59,6 +61,7 @@ class FollowerProgress(msgspec.Struct, eq=False):
         """Record that the follower has acknowledged `log_end`. The leader's own position is
         `leader_end`."""
         self.log_end = log_end
+        self.heard_ms = now_ms
         if log_end >= leader_end:
             self.caught_up_ms = now_ms
             self.target_end = UNKNOWN

@@ -25,9 +25,6 @@ EXIT_ORPHANED: Final = 1
 
 def run(arguments: ServerArguments) -> int:
     platform.name_process("kc-registry")
-    log = logging.StreamHandler()
-    log.setFormatter(_TimestampFormatter())
-    logging.basicConfig(level=logging.INFO, handlers=[log])
     supervisor = socket.socket(socket.AF_UNIX)
     supervisor.connect(arguments.endpoint)
 
@@ -71,13 +68,6 @@ def _exit_with_supervisor(supervisor: socket.socket) -> None:
         supervisor.recv(1)
     finally:
         os._exit(EXIT_ORPHANED)
-
-
-class _TimestampFormatter(logging.Formatter):
-    """Begins each message with the time in ms, by which `kcluster logs` merges the logs."""
-
-    def format(self, record: logging.LogRecord) -> str:
-        return f"{int(record.created * 1000)} {super().format(record)}"
 
 
 if __name__ == "__main__":

@@ -10,6 +10,8 @@ of its inbox (`Bound`), that it is ready (`Ready`), and why it cannot go on (`Fa
 
 from __future__ import annotations
 
+import io
+import logging
 import os
 import signal
 import sys
@@ -97,6 +99,27 @@ def set_up_process(arguments: ServerArguments) -> None:
     reset_signals()
     platform.preallocate_fd_table()
     platform.keep_freed_memory()
+    _send_debug_output_to_log()
+
+
+def _send_debug_output_to_log() -> None:
+    """Make `print` and `logging` reach the log at once, so that a kill loses nothing of them."""
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(line_buffering=True)
+    handler = logging.StreamHandler()
+    handler.setFormatter(_TimestampFormatter())
+    logging.basicConfig(level=logging.INFO, handlers=[handler], force=True)
+    # A debugger would find no terminal, and end the process at each start.
+    sys.breakpointhook = lambda *_, **__: logging.warning(
+        "a server has no terminal for breakpoint(); it works in `kcluster sim --seed 1`"
+    )
+
+
+class _TimestampFormatter(logging.Formatter):
+    """Begins each message with the time in ms, by which `kcluster logs` merges the logs."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        return f"{int(record.created * 1000)} {super().format(record)}"
 
 
 class StoppableStateMachine(StateMachine, Protocol):

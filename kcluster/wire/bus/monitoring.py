@@ -10,18 +10,35 @@ from __future__ import annotations
 
 import re
 from collections.abc import Container
-from typing import Final
+from typing import Final, Literal, TypeAlias
 
 import msgspec
 
 STALL_MS: Final = 10_000
 """A high watermark is stalled when it has stood still for so long below the log end offset."""
 
+RequestOutcome: TypeAlias = Literal["", "waiting", "closed"]
+"""A request is done (""), still waits, or has lost its connection before it got a response."""
+
 
 class DescribeReplicas(msgspec.Struct, frozen=True, tag=True):
     """Client to broker: requests the state of its replicas, as `Replicas`."""
 
     request: int
+    followers_of: tuple[str, int] | None = None
+    """A partition whose followers the response describes too, if the broker leads it."""
+
+
+class FollowerState(msgspec.Struct, frozen=True):
+    """What the leader of a partition knows about one follower. Offsets are exclusive ends."""
+
+    broker: int
+    sent_offset: int | None
+    """None while the follower has no open stream."""
+    acknowledged_offset: int | None
+    silent_ms: int | None
+    """The time since the follower's last message about the partition. This and
+    `acknowledged_offset` are None if there was none in this leader epoch."""
 
 
 class OldestTransaction(msgspec.Struct, frozen=True):
@@ -85,6 +102,8 @@ class Replicas(msgspec.Struct, frozen=True, tag=True, omit_defaults=True):
     """The transactions that this broker coordinates and that have been open for over 1 s."""
     losses: list[str] = []
     """The committed records that this incarnation has truncated, because a leader lacked them."""
+    followers: list[FollowerState] = []
+    """See `DescribeReplicas.followers_of`."""
 
 
 class Watch(msgspec.Struct, frozen=True, tag=True):
@@ -273,6 +292,44 @@ class Requests(msgspec.Struct, frozen=True, tag=True):
     requests: ClientRequests
 
 
+class ReadRequestLog(msgspec.Struct, frozen=True, tag=True):
+    """Client to broker: makes it record the requests of clients for a few seconds more, and
+    requests the new lines, as `RequestLines`. The other fields are those of the last response."""
+
+    request: int
+    since_ms: int = -1
+    line_count: int = 0
+
+
+class LoggedRequest(msgspec.Struct):
+    """A request of a client, and what has become of it."""
+
+    client_id: str
+    api: str
+    version: int
+    names: dict[str, list[str]]
+    """The topics, groups and so on that it names, by a label such as "topic"."""
+    errors: list[str] = []
+    """The names of the error codes in the response."""
+    outcome: RequestOutcome = ""
+    at_ms: int = 0
+    """The wall clock time of the outcome."""
+    duration_ms: int = 0
+
+
+class RequestLines(msgspec.Struct, frozen=True, tag=True):
+    """Broker to client: the lines of its request log that it still has, and that the client
+    lacks."""
+
+    request: int
+    since_ms: int
+    """When the broker began to record, by the monotonic clock. The counts begin there."""
+    line_count: int
+    unfollowed_count: int
+    """How many requests got no line, because too many others had no response yet."""
+    lines: list[LoggedRequest]
+
+
 class DescribeReaders(msgspec.Struct, frozen=True, tag=True):
     """Client to broker: requests how far its TCP clients have fetched, as `Readers`."""
 
@@ -419,6 +476,8 @@ Message = (
     | Connections
     | DescribeRequests
     | Requests
+    | ReadRequestLog
+    | RequestLines
     | DescribeShares
     | Shares
     | DescribeImage
@@ -435,6 +494,7 @@ CLIENT_REQUESTS: Final = frozenset(
         Watch,
         DescribeConnections,
         DescribeRequests,
+        ReadRequestLog,
         DescribeShares,
         DescribeImage,
         DescribeReaders,

@@ -241,6 +241,7 @@ def test_clusters(shell: Shell) -> None:
     shell.example("kcluster status --wait-healthy --timeout 1m", "dev  OK")
     shell.example_until_ctrl_c("kcluster status --watch", "dev  OK")
     shell.example_until_ctrl_c("kcluster logs 2 coordinator -f", "coordinator")
+    shell.example_until_ctrl_c("kcluster logs --requests", "records requests")
     shell.example("kcluster metrics --once | grep lag", "lag")
     shell.example("kcluster wait leader orders-0", "orders-0")
     shell.example("kcluster wait isr orders-0", "orders-0")

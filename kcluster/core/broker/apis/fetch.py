@@ -499,6 +499,10 @@ class FetchAttempt:
 def handle(
     broker: BrokerContext, call: Call, request: FetchRequest, turn: Turn
 ) -> FetchResponse | None:
+    """Respond with records, or let the request wait for them.
+
+    Many requests of a consumer never get here. `fast_path/repeated_fetch.py` serves those over TCP
+    that name one partition, and differ from an earlier one only in their offset."""
     session = None
     if request.uses_session:
         by_id = call.header.api_version >= FIRST_WITH_TOPIC_IDS

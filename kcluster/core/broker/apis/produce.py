@@ -116,7 +116,10 @@ def handle(
 ) -> ProduceResponse | None:
     """Append the batches of a Produce request, and respond as its `acks` demands. `unverified` has
     the errors of partitions that are not in the transaction. It is None until
-    `transactional_produce.py` has looked at the request."""
+    `transactional_produce.py` has looked at the request.
+
+    Most requests of a busy producer never get here. `fast_path/repeated_produce.py` serves those
+    over TCP with acks=all, one partition and no transaction, after the first of their kind."""
     acks = request.acks
     version = call.header.api_version
     is_transactional = request.transactional_id is not None

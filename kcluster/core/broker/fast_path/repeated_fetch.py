@@ -129,7 +129,9 @@ def remember_template(
     connection = call.connection
     version = call.header.api_version
     if (
-        version < FIRST_VERSION
+        connection.number < 0
+        or len(connection.fetch_templates) >= TEMPLATES_MAX
+        or version < FIRST_VERSION
         or len(frame) > FRAME_BYTES_MAX
         or (request.uses_session and not request.is_incremental)
         or request.forgotten_topics_data

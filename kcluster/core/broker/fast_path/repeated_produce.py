@@ -31,6 +31,7 @@ from kcluster.wire.messages.produce import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
+    from kcluster.core.broker.connections import Call
     from kcluster.core.broker.context import BrokerContext
     from kcluster.core.log.partition_log import LogAppendInfo
     from kcluster.core.turn import ResponsePart, Turn
@@ -130,14 +131,18 @@ def try_serve(broker: BrokerContext, connection: Connection, frame: memoryview, 
     return True
 
 
-def remember_template(
-    connection: Connection, frame: memoryview, version: int, request: ProduceRequest
-) -> None:
+def remember_template(call: Call, frame: memoryview, request: ProduceRequest) -> None:
     """Store an accepted Produce request as a template of its connection, so that repetitions of it
     can take the fast path. Do nothing if it already has a template, or is not suitable for the fast
     path."""
+    connection = call.connection
+    version = call.header.api_version
+    is_waiting_for_commit = call.parts is None
     if (
-        version < FIRST_VERSION
+        not is_waiting_for_commit
+        or connection.number < 0
+        or len(connection.produce_templates) >= TEMPLATES_MAX
+        or version < FIRST_VERSION
         or request.acks != produce.ALL
         or request.transactional_id is not None
         or len(request.topic_data) != 1

@@ -1,0 +1,119 @@
+"""`kcluster logs --requests` and `why` show what brokers do, against real clients."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+from confluent_kafka import Producer
+
+from kcluster import Cluster
+from tests.support.commands import COMMAND_S, kcluster, program
+from tests.support.waiting import wait_until
+
+pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
+
+
+@contextmanager
+def request_log(cluster: Cluster, folder: Path) -> Iterator[Callable[[str], str]]:
+    """Yield a function that waits for a line with a pattern, and returns all lines so far."""
+    lines = folder / "lines"
+    notes = folder / "notes"
+    command = [*program(), "logs", "--requests", "-c", cluster.name]
+
+    def wait_for(pattern: str) -> str:
+        wait_until(lambda: re.search(pattern, lines.read_text(), re.MULTILINE), pattern)
+        return lines.read_text()
+
+    with (
+        lines.open("w") as stdout,
+        notes.open("w") as stderr,
+        subprocess.Popen(command, stdout=stdout, stderr=stderr) as process,
+    ):
+        try:
+            wait_until(lambda: "records requests" in notes.read_text(), "the broker records")
+            yield wait_for
+        finally:
+            process.send_signal(signal.SIGINT)
+            process.wait(COMMAND_S)
+
+
+def test_lines_name_the_denial_and_no_secret(live_home: object, tmp_path: Path) -> None:
+    with (
+        Cluster(1, auth="plain,scram", acls=True) as cluster,
+        request_log(cluster, tmp_path) as wait_for,
+    ):
+        cluster.topic("orders", config={"retention.ms": 987654321})
+        (tmp_path / "password").write_text("hunter2-secret")
+        file = str(tmp_path / "password")
+        added = kcluster("user", "add", "alice", "--password-file", file, "-c", cluster.name)
+        assert added.returncode == 0, added.stderr
+        cluster.allow("alice", "describe", topic="orders")
+        settings = cluster.client_settings("alice").librdkafka
+        producer = Producer(
+            {**settings, "sasl.mechanism": "PLAIN", "client.id": "shop\x1b[2J topic=x"}
+        )
+        producer.produce("orders", b"secret-record")
+        producer.flush(30)
+        del producer
+        text = wait_for(r" Produce v\d+ topic=orders TOPIC_AUTHORIZATION_FAILED \d+ ms$")
+    assert re.search(
+        r"^[\d:.]+ broker-1 client=kcluster CreateTopics v\d+ topic=orders ok ", text, re.M
+    )
+    assert "client=$'shop\\x1b[2J\\x20topic=x' SaslAuthenticate" in text
+    assert "AlterUserScramCredentials" in text
+    assert not re.search("secret|987654321|\x1b", text)
+
+
+def test_a_delayed_request_waits_and_ends_with_its_whole_duration(
+    live_home: object, tmp_path: Path
+) -> None:
+    with Cluster(1) as cluster, request_log(cluster, tmp_path) as wait_for:
+        cluster.topic("orders")
+        cluster.fault.request("Produce", delay=3.5, times=1)
+        with cluster.producer(client_id="shop") as producer:
+            producer.send("orders", "book")
+            wait_for(r"client=shop Produce v\d+ topic=orders still waiting after \d{4,} ms")
+        text = wait_for(r"client=shop Produce v\d+ topic=orders ok \d{4,} ms")
+    assert "connection closed" not in text
+
+
+def test_why_shows_the_follower_that_acknowledges_nothing(live_home: object) -> None:
+    with Cluster(2) as cluster:
+        orders = cluster.topic("orders", num_partitions=1, replication_factor=2)
+        orders.send("book")
+        follower = cluster.pause(follower_of=orders)
+        with cluster.producer(acks=1) as producer:
+            producer.send(orders, "pen")
+        text = kcluster("why", "orders-0", "-c", cluster.name).stdout
+    assert f"to follower {follower}: sent up to offset 2, acknowledged up to 1, last heard " in text
+
+
+def test_only_brokers_have_requests(live_home: object) -> None:
+    with Cluster(1) as cluster:
+        refused = kcluster("logs", "--requests", "coordinator", "-c", cluster.name)
+    assert (refused.returncode, refused.stdout) == (2, "")
+
+
+def test_print_logging_and_breakpoint_reach_the_log_before_a_kill(tmp_path: Path) -> None:
+    server = """if True:
+        import logging, os, signal
+        from kcluster.processes.servers import server
+        server._send_debug_output_to_log()
+        print("printed")
+        logging.info("logged")
+        breakpoint()
+        os.kill(os.getpid(), signal.SIGKILL)"""
+    environment = {name: value for name, value in os.environ.items() if "UNBUFFERED" not in name}
+    with (tmp_path / "log").open("w") as log:
+        command = [sys.executable, "-c", server]
+        subprocess.run(command, stdout=log, stderr=log, env=environment, check=False)
+    lines = r"printed\n\d{13} logged\n\d{13} .*kcluster sim.*\n"
+    assert re.fullmatch(lines, (tmp_path / "log").read_text())
