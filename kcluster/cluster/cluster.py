@@ -577,13 +577,16 @@ class Cluster(OldClusterAliases):
         self,
         broker: Brokers | None = None,
         *more: BrokerLike,
-        timeout: float = 30,
+        timeout: float | None = None,
         **role: Unpack[RoleSelector],
     ) -> list[int]:
         """Start processes that have exited, or all of them. Returns when they serve requests.
 
+        Raises UsageError after `timeout`, by default 30 seconds. Without `timeout`, it does so at
+        once while the coordinator is down, and the broker joins when the coordinator is back.
         A leader or group coordinator loses its role when it ends, so name it by its id."""
-        command = partial(c.Start, timeout_ms=seconds_to_ms("timeout", timeout))
+        timeout_ms = seconds_to_ms("timeout", 30 if timeout is None else timeout)
+        command = partial(c.Start, timeout_ms=timeout_ms, waits_for_coordinator=timeout is not None)
         return process_control.start_or_resume(self._local, broker, more, role, ENDED, command)
 
     @checks_arguments

@@ -27,7 +27,7 @@ from kcluster.cli.framework.options import (
     optional_ms,
     parse_duration_ms,
 )
-from kcluster.cli.framework.parameters import option, shared_option
+from kcluster.cli.framework.parameters import TYPED, option, shared_option, value_source
 from kcluster.cli.framework.traits import traits
 from kcluster.cli.reports.process_change import ProcessChangeNotes
 from kcluster.cli.reports.recovery import show_log_recovery
@@ -67,6 +67,8 @@ def start_broker(
     """Start brokers and wait until they are ready.
 
     A broker needs the coordinator for its start, so --all starts that too if a broker is down.
+    While the coordinator is down, the command waits only if you give --timeout. Otherwise it fails
+    at once, and the broker joins when the coordinator is back.
     After a silent kill, --timeout counts from the end of the broker's session.
 
     \b
@@ -82,7 +84,24 @@ def start_broker(
             down = connections.ids_in_state(*ENDED, "starting")
             if COORDINATOR in down and len(down) > 1:
                 process_ids.insert(0, COORDINATOR)
-        _run_process_command(connections, c.Start(list(dict.fromkeys(process_ids)), timeout_ms))
+        process_ids = list(dict.fromkeys(process_ids))
+        is_typed = value_source(context, "timeout") == TYPED
+        if is_typed:
+            _note_obstacles(connections.control.describe(), process_ids)
+        command = c.Start(process_ids, timeout_ms, waits_for_coordinator=is_typed)
+        _run_process_command(connections, command)
+
+
+def _note_obstacles(description: c.Description, ids: list[int]) -> None:
+    """Say what the start of these processes may have to wait for."""
+    needed = [info for info in description.processes if info.state.id in (COORDINATOR, *ids)]
+    if all(info.state.state == "running" for info in needed if info.state.id in ids):
+        return
+    for info in needed:
+        if info.state.id not in ids and info.state.state != "running":
+            output.note(f"the coordinator is {info.state.state}; a broker waits until it runs")
+    for number in sorted({number for info in needed for number in info.disabling_faults}):
+        output.note(f"the start may have to wait for the end of fault {number}")
 
 
 @app.command(name="stop-broker")

@@ -282,7 +282,7 @@ class CommandHandler:
         if command.waits_until_ready:
             for process in started:
                 obstacle = self._registration_obstacle(process.id)
-                if obstacle and process.state != "running":
+                if obstacle and process.state != "running" and not command.waits_for_coordinator:
                     raise StartFailed(process, obstacle)
                 try:
                     await supervisor.await_ready(process, deadline, command.timeout_ms)
@@ -531,14 +531,19 @@ class CommandHandler:
             raise UsageError("the disks of this cluster cannot have faults", why, hint)
 
     def _start_failure_response(self, failed: StartFailed) -> c.Refused:
-        """Return the response for a process that did not start."""
+        """Return the response for a process that did not start, or is not ready yet."""
         process = failed.process
         if process.id == REGISTRY:
             what = "the schema registry did not start"
             return c.Refused(what, failed.reason, self._command_hint("logs registry"))
+        obstacle = self._registration_obstacle(process.id)
+        if obstacle and process.state == "starting":
+            what = f"{process_names([process.id])} is not ready yet"
+            why = f"{obstacle}; it keeps trying, and joins the cluster as soon as it can"
+            return c.Refused(what, why, self._way_back(process.id))
         what = f"{process_names([process.id])} did not start"
         faults = self._supervisor.faults.faults_of_process(process.id)
-        if faults and not self._registration_obstacle(process.id):
+        if faults and not obstacle:
             why = f"{failed.reason}, with fault {faults[0].number}: {faults[0].text}"
             return c.Refused(what, why, self._command_hint(f"heal {faults[0].number}"))
         return c.Refused(what, failed.reason, self._way_back(process.id))

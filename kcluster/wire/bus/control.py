@@ -169,6 +169,9 @@ class Start(msgspec.Struct, frozen=True, tag=True):
     ids: list[int]
     timeout_ms: int = 30_000
     waits_until_ready: bool = True
+    waits_for_coordinator: bool = False
+    """Whether to wait for a broker that cannot register until the user starts the coordinator or
+    heals a fault. Otherwise the response is `Refused` at once, and the broker keeps trying."""
 
 
 class Stop(msgspec.Struct, frozen=True, tag=True):

@@ -5,13 +5,18 @@ from __future__ import annotations
 import json
 import os
 import signal
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from kcluster.cluster import Cluster
+from kcluster.errors import UsageError
 from kcluster.supervisor_client.process_commands import VERBS
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 
@@ -62,15 +67,48 @@ def test_scripts_get_no_notes(cluster: LiveCluster) -> None:
 
 
 def test_a_broker_that_cannot_register_is_not_waited_for(cluster: LiveCluster) -> None:
-    """The timeout of these commands is longer than that of the test."""
     notes_of("kill-broker", 2, "--coordinator")
-    for words in (["start-broker", "2"], ["restart-broker", "1"]):
-        refused = kcluster(*words, "--timeout", "1h", "-c", "live")
+    for words in (["start-broker", "2"], ["restart-broker", "1", "--timeout", "1h"]):
+        started_s = time.monotonic()
+        refused = kcluster(*words, "-c", "live")
+        assert time.monotonic() - started_s < 30, "that is the default of --timeout"
+        assert refused.returncode == 1
         assert "because the coordinator is killed" in refused.stderr
         assert "start-broker --coordinator -c live" in refused.stderr
     assert cluster.status().brokers[0].state == "running"
     assert "start-broker -c live --coordinator" in notes_of("heal")
     notes_of("start-broker", "--all")
+    cluster.wait_healthy()
+
+
+@pytest.mark.parametrize("front_end", ["command", "python"])
+def test_a_start_with_a_timeout_waits_for_the_coordinator(
+    cluster: LiveCluster, front_end: str
+) -> None:
+    def start() -> None:
+        if front_end == "command":
+            assert "the coordinator is killed" in notes_of("start-broker", 2, "--timeout", "1m")
+        else:
+            with Cluster.attach("live") as attached:
+                assert attached.start(2, timeout=60) == [2]
+
+    notes_of("kill-broker", 2, "--coordinator")
+    with ThreadPoolExecutor() as threads:
+        started = threads.submit(start)
+        wait_until(lambda: "starting" in [state.state for state in cluster.states()], "a start")
+        notes_of("start-broker", "--coordinator")
+        started.result()
+    cluster.wait_healthy()
+
+
+def test_a_broker_that_was_not_waited_for_joins_by_itself(cluster: LiveCluster) -> None:
+    notes_of("kill-broker", 2, "--coordinator")
+    with Cluster.attach("live") as attached:
+        started_s = time.monotonic()
+        with pytest.raises(UsageError, match="broker 2 is not ready yet"):
+            attached.start(2)
+        assert time.monotonic() - started_s < 30, "that is the default timeout"
+        attached.start(controller=True)
     cluster.wait_healthy()
 
 

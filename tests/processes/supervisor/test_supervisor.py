@@ -383,16 +383,17 @@ def test_a_file_in_the_place_of_a_directory_is_named(toys: Toys, home: Path) -> 
     assert refused.what == f"{home}/toys/logs is not a directory"
 
 
+@pytest.mark.parametrize("waits", [False, True])
 def test_the_error_for_a_broker_that_cannot_register_names_the_killed_coordinator(
-    toys: Toys, home: Path
+    toys: Toys, home: Path, waits: bool
 ) -> None:
     cluster = toys(brokers=1).wait_up()
     with cluster.control() as control:
         control.run_command(c.Kill([COORDINATOR, 1]))
         (home / "toys" / "broker-1" / "misbehave").write_text("slow")
-        with pytest.raises(UsageError, match="broker 1 did not start") as raised:
-            control.run_command(c.Start([1], timeout_ms=100))
-    assert "because the coordinator is killed" in raised.value.why
+        with pytest.raises(UsageError, match="broker 1 is not ready yet") as raised:
+            control.run_command(c.Start([1], timeout_ms=100, waits_for_coordinator=waits))
+    assert "because the coordinator is killed; it keeps trying" in raised.value.why
     assert raised.value.hint == "kcluster start-broker --coordinator -c toys"
 
 
