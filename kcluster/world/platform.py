@@ -21,7 +21,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from types import FrameType
 
-from kcluster.basics import open_files
+from kcluster.basics import clock, open_files
 
 IS_LINUX = sys.platform.startswith("linux")
 
@@ -29,6 +29,10 @@ IS_LINUX = sys.platform.startswith("linux")
 _F_OFD_GETLK = 36
 _F_OFD_SETLK = 37
 _FLOCK_STRUCT = struct.Struct("hhqqi0q")
+
+CLAIM_PROBE_S = 0.2
+"""How long a lock of flock(2) has to stay to count as a claim. Another process that tests for a
+claim has its lock only for a moment."""
 
 FILE_TABLE = 8192
 """The size of a server process's table of file descriptors: enough for connections and segments."""
@@ -250,16 +254,25 @@ def claim_directory(path: str | Path) -> int | None:
 
     A claim is an open file description lock (fcntl_locking(2)), which Linux keeps apart from those
     of flock. It is a read lock, because a directory cannot be opened for writing. So two processes
-    can set it at once, and then both give way. Other systems use `lock_directory`."""
+    can set it at once, and then both give way.
+
+    Other systems use `lock_directory`, and so does a kernel or a sandbox that refuses such locks.
+    A process that has such locks takes that claim for the lock of another program."""
     if not IS_LINUX:
         return lock_directory(path)
     fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    _request_lock(fd, _F_OFD_SETLK, fcntl.F_RDLCK)
-    if _is_claimed_by_others(fd):
+    try:
+        _request_lock(fd, _F_OFD_SETLK, fcntl.F_RDLCK)
+        is_taken = _is_claimed_by_others(fd)
+    except OSError:
+        os.close(fd)
+        return lock_directory(path)
+    if is_taken:
         os.close(fd)
         return None
     with contextlib.suppress(OSError):
         # systemd-tmpfiles deletes old files, except below a locked directory (tmpfiles.d(5)).
+        # This lock also shows the claim to a process that has only flock.
         fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
     return fd
 
@@ -271,14 +284,24 @@ def is_directory_claimed(path: str | Path) -> bool:
     except OSError:
         return False
     try:
-        if IS_LINUX:
+        if not IS_LINUX:
+            return _stays_locked(fd, fcntl.LOCK_SH)
+        with contextlib.suppress(OSError):
+            _request_lock(fd, _F_OFD_SETLK, fcntl.F_UNLCK)  # It fails where claims use flock.
             return _is_claimed_by_others(fd)
-        fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return True
+        # A supervisor outside of this sandbox has only a shared lock, so every lock has to count.
+        return _stays_locked(fd, fcntl.LOCK_EX)
     finally:
         os.close(fd)
-    return False
+
+
+def _stays_locked(fd: int, mode: int) -> bool:
+    """Whether other locks keep flock(2) from giving this one for `CLAIM_PROBE_S`."""
+    for _ in clock.attempts_within(CLAIM_PROBE_S, pause_s=0.005):
+        with contextlib.suppress(BlockingIOError):
+            fcntl.flock(fd, mode | fcntl.LOCK_NB)
+            return False
+    return True
 
 
 def _is_claimed_by_others(fd: int) -> bool:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import errno
+import fcntl
 import os
 import signal
 import subprocess
@@ -113,6 +115,67 @@ def test_a_directory_is_locked_by_one_process_at_a_time(tmp_path: Path) -> None:
     lock = platform.lock_directory(tmp_path)
     assert lock is not None
     os.close(lock)
+
+
+F_OFD_GETLK = 36
+F_OFD_SETLK = 37
+"""These commands of fcntl(2) are from Linux's fcntl.h."""
+
+
+def refuse_locks(monkeypatch: pytest.MonkeyPatch, commands: list[int], code: int) -> None:
+    call = fcntl.fcntl
+
+    def refuse(fd: int, command: int, argument: bytes) -> bytes:
+        if command in commands:
+            raise OSError(code, os.strerror(code))
+        return call(fd, command, argument)
+
+    monkeypatch.setattr(fcntl, "fcntl", refuse)
+
+
+@pytest.mark.parametrize("is_claimed_outside", [False, True])
+@pytest.mark.parametrize(
+    ("commands", "code"),
+    [
+        ([F_OFD_GETLK, F_OFD_SETLK], errno.EINVAL),
+        ([F_OFD_SETLK], errno.ENOLCK),
+        ([F_OFD_GETLK], errno.EPERM),
+    ],
+)
+def test_a_claim_counts_in_a_sandbox_without_open_file_description_locks(
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    commands: list[int],
+    code: int,
+    is_claimed_outside: bool,
+) -> None:
+    claim = platform.claim_directory(tmp_path) if is_claimed_outside else None
+    refuse_locks(monkeypatch, commands, code)
+    claim = claim or platform.claim_directory(tmp_path)
+    assert claim is not None
+    assert platform.is_directory_claimed(tmp_path)
+    assert platform.claim_directory(tmp_path) is None
+    os.close(claim)
+    assert not platform.is_directory_claimed(tmp_path)
+
+
+def test_the_test_of_another_process_does_not_count_as_a_claim(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    refuse_locks(monkeypatch, [F_OFD_GETLK, F_OFD_SETLK], errno.EINVAL)
+    other = platform.lock_directory(tmp_path)
+    assert other is not None
+    flock = fcntl.flock
+
+    def lock_and_end_other_test(fd: int, mode: int) -> None:
+        try:
+            flock(fd, mode)
+        finally:
+            flock(other, fcntl.LOCK_UN)
+
+    monkeypatch.setattr(fcntl, "flock", lock_and_end_other_test)
+    assert not platform.is_directory_claimed(tmp_path)
+    os.close(other)
 
 
 def words_of(program: str) -> list[str]:
