@@ -1,7 +1,7 @@
 """The limit of open files (RLIMIT_NOFILE) of this process.
 
     kcluster's own processes        call `raise_limit` first: `cli/main.py`, `interpreter.py`
-    users' programs that they run   get the user's limit back from `user_limit_restorer`
+    users' programs that they run   get the user's limit back: `processes/user_programs.py`
     a program that imports kcluster keeps its limit
 
 A program must not inherit the raised limit: select(2) fails with descriptors from 1024 on, and a
@@ -21,8 +21,6 @@ import sys
 
 TYPE_CHECKING = False  # not imported from `typing`, which would delay the start of the supervisor
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from kcluster.errors import UsageError
 
 WANTED = 10_240 if sys.platform == "darwin" else 65_536
@@ -69,14 +67,10 @@ def user_limit() -> int:
     return soft if _user_limit is None else _user_limit
 
 
-def user_limit_restorer() -> Callable[[], None] | None:
-    """Return the `preexec_fn` with which `subprocess` starts a user's program, or None if this
-    process still has the user's limit.
-
-    The function takes no lock, which another thread could have held at the fork. A shell with
-    `ulimit` in front of the program would drop variables with names such as `a.b`."""
+def is_raised() -> bool:
+    """Whether this process has another soft limit than the user has set."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return None if soft == user_limit() else lambda: _set_soft_limit(user_limit())
+    return soft != user_limit()
 
 
 def _set_soft_limit(soft: int) -> None:

@@ -9,16 +9,21 @@ from the terminal. It may leave processes behind, as Gradle does with its daemon
 
 A guard process stops the programs when this process is killed. It is a shell that reads from a
 pipe, and runs this module when the pipe closes.
+
+Programs get the user's limit of open files from a shell or from `LAUNCHER`. With a `preexec_fn`,
+Python would run all fork hooks in the child, which may wait there for a lock of another thread.
 """
 
 from __future__ import annotations
 
 import contextlib
 import itertools
+import marshal
 import os
 import secrets
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -42,6 +47,25 @@ FOREGROUND: Final = "foreground/"
 GUARD: Final = 'while read -r line; do pids=$line; done; exec "$@" $pids'
 """The shell script of the guard process. Each line that it reads lists the running programs, as
 `os.kill` takes them: minus the id of a process group, or the pid of a program in the foreground."""
+
+LAUNCHER: Final = """
+import _signal, marshal, os, resource, sys
+with open(int(sys.argv[1]), "rb") as channel:
+    soft, argv, environment = marshal.loads(channel.read())
+    os.set_inheritable(channel.fileno(), False)
+    for number in _signal.SIGPIPE, _signal.SIGXFSZ:  # Python ignores them.
+        _signal.signal(number, _signal.SIG_DFL)
+    import warnings  # execvpe imports it, and the limit may leave no descriptor for that.
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+    try:
+        os.execvpe(argv[0], argv, environment)
+    except OSError as error:
+        os.write(channel.fileno(), b"%d" % error.errno)
+"""
+"""The Python script that sets the user's limit, and then becomes the program. A shell would drop
+variables with names such as `a.b`. The environment comes over a socket, because Python would add
+LC_CTYPE to it. The socket is closed by a successful exec, and otherwise returns the errno."""
 
 SIGNALLED: Final = 128
 """A shell reports a program that a signal has killed as this number plus the number of the
@@ -88,14 +112,13 @@ class ProgramRunner:
 
         Raises InvalidInput when it cannot be started."""
         mark = f"{FOREGROUND * in_foreground}{self._mark}/{next(self._numbers)}/"
+        environment = {**environment, MARK: mark}
+        popen_options["start_new_session"] = not in_foreground
         try:
-            process = subprocess.Popen(
-                argv,
-                env={**environment, MARK: mark},
-                start_new_session=not in_foreground,
-                preexec_fn=open_files.user_limit_restorer(),  # noqa: PLW1509 - it takes no lock
-                **popen_options,
-            )
+            if open_files.is_raised():
+                process = _launch_with_user_limit(argv, environment, **popen_options)
+            else:
+                process = subprocess.Popen(argv, env=environment, **popen_options)
         except OSError as error:
             raise InvalidInput(f"cannot run {argv[0]}", error.strerror or "") from None
         self._marks[process] = mark
@@ -108,12 +131,11 @@ class ProgramRunner:
         """Run a shell command until it exits, with further arguments of `subprocess.run`."""
         self._has_run_commands = True
         return subprocess.run(
-            ["/bin/sh", "-c", command],
+            shell_with_user_limit(command),
             env={**environment, MARK: self._mark},
             check=False,
             capture_output=True,
             start_new_session=True,
-            preexec_fn=open_files.user_limit_restorer(),
             **popen_options,
         )
 
@@ -182,6 +204,39 @@ class ProgramRunner:
         pids = [str(pid) for process in self._marks for pid in self._pids_to_signal(process)]
         with contextlib.suppress(BrokenPipeError):  # somebody has killed the guard
             os.write(self._guard.stdin.fileno(), f"{' '.join(pids)}\n".encode())
+
+
+def shell_with_user_limit(script: str) -> list[str]:
+    """Return the command line that runs a shell script with the user's limit of open files."""
+    restore = f"ulimit -Sn {open_files.user_limit()}; " if open_files.is_raised() else ""
+    return ["/bin/sh", "-c", restore + script]
+
+
+def _launch_with_user_limit(
+    argv: Sequence[str], environment: Mapping[str, str], **popen_options: Any
+) -> subprocess.Popen[bytes]:
+    """Start a program through `LAUNCHER`. Like `Popen`, return after its exec, or raise OSError."""
+    variables = {os.fsencode(name): os.fsencode(text) for name, text in environment.items() if name}
+    request = marshal.dumps((open_files.user_limit(), list(map(os.fsencode, argv)), variables))
+    ours, theirs = socket.socketpair()
+    with ours:
+        with theirs:
+            process = subprocess.Popen(
+                [sys.executable, "-PsS", "-c", LAUNCHER, str(theirs.fileno())],
+                env={**interpreter.child_environment(), MARK: environment[MARK]},
+                pass_fds=[theirs.fileno()],
+                **popen_options,
+            )
+        try:
+            ours.sendall(request)
+            ours.shutdown(socket.SHUT_WR)
+            if code := ours.recv(16):
+                raise OSError(int(code), os.strerror(int(code)))
+        except BaseException:
+            _kill_marked_processes(environment[MARK], [process.pid])
+            process.wait()
+            raise
+    return process
 
 
 def shell_exit_code(status: int) -> int:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from pathlib import Path
 
 PRELUDE = "import os, subprocess; from kcluster.basics import interpreter, open_files\n"
 
@@ -60,13 +61,15 @@ except UsageError as error:
     assert " ".join(words) == "the limit of open files is 100 ulimit -Sn 200"
 
 
-def test_the_shell_commands_of_test_app_get_the_users_limit() -> None:
+def test_programs_and_shell_commands_get_the_users_limit_without_a_fork_hook() -> None:
     code = """
 from unittest.mock import Mock
 from kcluster.processes.user_programs import ProgramRunner
 from kcluster.tools.trials.scenario_steps.break_and_repair import _RepairAttempt
 open_files.raise_limit()
+os.register_at_fork(after_in_child=lambda: os._exit(1))
 programs = ProgramRunner()
+programs.start(["sh", "-c", "ulimit -Sn"], {}).wait()
 print(programs.run_shell_command("ulimit -Sn", {}).stdout.decode())
 seen = programs.directory / "seen"
 plan = Mock(repair_command='ulimit -Sn > "$SEEN"', timeout=30)
@@ -75,4 +78,33 @@ _RepairAttempt(Mock(plan=plan, instance=instance)).run_command()
 print(seen.read_text(), open_files.limit())
 programs.close()
 """
-    assert run_python(code, soft=100, hard=200) == ["100", "100", "200"]
+    assert run_python(code, soft=100, hard=200) == ["100", "100", "100", "200"]
+
+
+def test_a_program_starts_as_it_would_without_a_raised_limit(tmp_path: Path) -> None:
+    """The first round has the user's limit, so `subprocess` alone starts its programs."""
+    (tmp_path / "no-format").write_bytes(b"\0")
+    (tmp_path / "no-format").chmod(0o755)
+    (tmp_path / "no-permission").touch()
+    code = f"os.chdir({str(tmp_path)!r})"
+    code += r"""
+from kcluster.errors import InvalidInput
+from kcluster.processes.user_programs import ProgramRunner
+programs = ProgramRunner()
+environment = {"a.b": "\udcff", "PYTHONHOME": "/missing", "A": "x" * 99_999, "PATH": os.defpath}
+def observe(*argv):
+    try:
+        process = programs.start(argv, environment, stdout=subprocess.PIPE)
+    except InvalidInput as error:
+        return error.what, error.why
+    lines = process.communicate()[0].splitlines()
+    return process.returncode, [line for line in lines if b"KCLUSTER_PROGRAM" not in line]
+commands = [["env"], ["ls", "/dev/fd"], ["./missing"], ["./no-format"], ["./no-permission"]]
+commands += [["sh", "-c", f"ulimit -c 0; kill -{name} $$"] for name in ("PIPE", "XFSZ", "INT")]
+expected = [observe(*command) for command in commands]
+open_files.raise_limit()
+for command, result in zip(commands, expected):
+    print(observe(*command) == result)
+programs.close()
+"""
+    assert run_python(code, soft=100, hard=200) == ["True"] * 8

@@ -15,8 +15,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import IO, Final
 
-from kcluster.basics import open_files
 from kcluster.errors import Unhealthy
+from kcluster.processes.user_programs import shell_with_user_limit
 from kcluster.tools.trials.checker.history import Killed
 from kcluster.tools.trials.runs.program_instance import command_error
 from kcluster.tools.trials.runs.run import ProgramRun
@@ -71,11 +71,10 @@ class _RepairAttempt:
         self._run = run
         self._output = tempfile.TemporaryFile()  # noqa: SIM115 - see `run_command`
         self._shell = subprocess.Popen(
-            ["/bin/sh", "-c", _REPAIR_AFTER_LINE, "sh", run.plan.repair_command, Path.cwd()],
+            [*shell_with_user_limit(_REPAIR_AFTER_LINE), "sh", run.plan.repair_command, Path.cwd()],
             env=run.instance.environment,
             cwd=run.instance.directory,
             start_new_session=True,
-            preexec_fn=open_files.user_limit_restorer(),  # noqa: PLW1509 - it takes no lock
             stdin=subprocess.PIPE,
             stdout=self._output,
             stderr=self._output,
