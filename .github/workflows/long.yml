@@ -1,6 +1,7 @@
 # Runs each night what takes too long for a push: the long suite, the catalogue of services with
 # known bugs, the sweep that follows the advice of `kcluster status`, the tests of each push in
 # another order, and seeds of the simulator that no earlier run has tried.
+# The tests get the soft limit of open files that most users have.
 name: long
 
 on:
@@ -26,7 +27,7 @@ jobs:
           python-version: "3.11"
       # Tests that need one of these programs would be skipped without it.
       - run: sudo apt-get update && sudo apt-get install -y curl postgresql redis-server tmux
-      - run: make test-${{ matrix.suite }} PYTHON=python
+      - run: ulimit -Sn 1024 && make test-${{ matrix.suite }} PYTHON=python
 
   shuffled:
     runs-on: ubuntu-latest
@@ -36,7 +37,7 @@ jobs:
       - uses: actions/setup-python@v7
         with:
           python-version: "3.11"
-      - run: make test-all test-extended SHUFFLE=$GITHUB_RUN_NUMBER PYTHON=python
+      - run: ulimit -Sn 1024 && make test-all test-extended SHUFFLE=$GITHUB_RUN_NUMBER PYTHON=python
 
   seeds:
     runs-on: ubuntu-latest
@@ -49,4 +50,4 @@ jobs:
         with:
           python-version: "3.11"
       # The number of the run rises by one each time, and stays when a failed run is repeated.
-      - run: make sim FIRST_SEED=$((GITHUB_RUN_NUMBER * SEEDS)) PYTHON=python
+      - run: ulimit -Sn 1024 && make sim FIRST_SEED=$((GITHUB_RUN_NUMBER * SEEDS)) PYTHON=python

@@ -1,6 +1,7 @@
 # Starts clusters and runs the tests on Linux and on macOS, with the oldest and the newest Python.
 # Tests that need network namespaces, Docker or other features of Linux are skipped on macOS, and the
 # log says why. Style, types and the site of the manual are checked once, on Linux.
+# The tests get the soft limit of open files that most users have.
 name: test
 
 on: [push, pull_request]
@@ -37,8 +38,8 @@ jobs:
       - uses: actions/setup-python@v7
         with:
           python-version: ${{ matrix.python }}
-      - run: make test PYTHON=python
+      - run: ulimit -Sn 1024 && make test PYTHON=python
       - if: runner.os == 'macOS'
         run: brew install postgresql@17 && echo "$(brew --prefix postgresql@17)/bin" >> "$GITHUB_PATH"
       # The parts of `make test-all` that work on macOS too, and then the extended suite.
-      - run: make part-core part-tools part-front-ends part-live test-extended PYTHON=python
+      - run: ulimit -Sn 1024 && make part-core part-tools part-front-ends part-live test-extended PYTHON=python

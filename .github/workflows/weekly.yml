@@ -1,5 +1,6 @@
 # Runs each week the suites that fetch other programs: releases of client libraries, Kafka's own
 # tools and brokers, the oldest and the newest dependencies, and the README on other machines.
+# The tests get the soft limit of open files that most users have.
 name: weekly
 
 on:
@@ -24,7 +25,7 @@ jobs:
         with:
           python-version: "3.11"
       - run: sudo apt-get update && sudo apt-get install -y default-jdk-headless maven postgresql tmux
-      - run: make test-${{ matrix.suite }} PYTHON=python
+      - run: ulimit -Sn 1024 && make test-${{ matrix.suite }} PYTHON=python
 
   machines:
     runs-on: ubuntu-latest
@@ -38,4 +39,4 @@ jobs:
             3.15
             3.11
       - run: pipx install uv
-      - run: make test-machines PYTHON=python
+      - run: ulimit -Sn 1024 && make test-machines PYTHON=python

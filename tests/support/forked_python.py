@@ -18,7 +18,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from kcluster.basics import interpreter
+from kcluster.basics import interpreter, open_files
 from kcluster.world import platform
 from tests.support import fork_server, forked_supervisors
 
@@ -67,6 +67,7 @@ def _import_program(words: list[str]) -> None:
 def _run_program(roots: dict[str, Any], words: list[str]) -> int:
     if words[:2] == ["-m", COMMAND_LINE]:
         sys.argv = ["kcluster", *words[2:]]
+        open_files.raise_limit()  # as `main.main` does
         return main.run(words[2:], roots)
     gc.enable()
     sys.argv = words[1:] if words[0] == "-m" else words

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from kcluster.basics import interpreter
+from kcluster.basics import interpreter, open_files
 from kcluster.processes import launch
 from kcluster.world import platform
 from tests.support import fork_server
@@ -33,6 +33,7 @@ def forking_python_command(supervisor_module: str = launch.MODULE) -> Callable[.
 
 
 def _run_supervisor(words: list[str]) -> int:
+    open_files.raise_limit()  # as `interpreter.python_command` does
     del sys.argv[1:]
     runpy.run_module(words[0], run_name="__main__")
     return 0

@@ -16,6 +16,7 @@ from kcluster.client import Consumer, Producer
 from kcluster.world.process_table import rss_bytes
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
+from tests.support.world.descriptors import more_descriptors
 
 pytestmark = pytest.mark.live
 
@@ -123,7 +124,8 @@ def test_the_client_of_kcluster_finds_the_certificate_of_a_user(tls_cluster: Liv
 
 @pytest.mark.long
 def test_a_thousand_unfinished_handshakes_take_little_memory(tls_cluster: LiveCluster) -> None:
-    with contextlib.ExitStack() as stack:
+    count = 1500
+    with more_descriptors(count), contextlib.ExitStack() as stack:
         host, port = tls_cluster.bootstrap.split(",")[0].split(":")
         outgoing = ssl.MemoryBIO()
         context = ssl.create_default_context()
@@ -133,7 +135,7 @@ def test_a_thousand_unfinished_handshakes_take_little_memory(tls_cluster: LiveCl
         [pid] = [state.pid for state in tls_cluster.states() if state.id == 1]
         before = rss_bytes(pid)
         waiting = []
-        for _ in range(1500):
+        for _ in range(count):
             client = stack.enter_context(socket.create_connection((host, int(port)), WAIT_LIMIT_S))
             client.sendall(hello)
             waiting.append(client)
