@@ -147,8 +147,8 @@ test-catalogue: $(TEST_READY) postgres-package
 	$(PY) -m pytest -n 4 --maxschedchunk 1 tests/live/trials/test_table_services.py
 
 # The examples and the manual of an earlier release, against this package. PREVIOUS is its tag or
-# its commit; the default is 0.2.0. Its package is left out, so that nothing can import it.
-PREVIOUS ?= 73ba7905
+# its commit; the default is 0.3.0. Its package is left out, so that nothing can import it.
+PREVIOUS ?= d8faf255
 test-previous: $(TEST_READY)
 	rm -rf build/previous && mkdir -p build/previous
 	git archive --output build/previous/files.tar $(PREVIOUS) README.md docs examples

@@ -1,5 +1,6 @@
 # Runs each week the suites that fetch other programs: releases of client libraries, Kafka's own
-# tools and brokers, the oldest and the newest dependencies, and the README on other machines.
+# tools and brokers, the oldest and the newest dependencies, the README on other machines, and the
+# examples and the manual of the previous release.
 # The tests get the soft limit of open files that most users have.
 name: weekly
 
@@ -40,3 +41,28 @@ jobs:
             3.11
       - run: pipx install uv
       - run: ulimit -Sn 1024 && make test-machines PYTHON=python
+
+  previous:
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    steps:
+      # The files of the previous release come from the history.
+      - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0
+      - uses: actions/setup-python@v7
+        with:
+          python-version: "3.11"
+      - uses: actions/setup-go@v7
+        with:
+          go-version-file: examples/go/go.mod
+          cache: false
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "17"
+      - uses: actions/setup-node@v5
+        with:
+          node-version: lts/*
+      - run: sudo apt-get update && sudo apt-get install -y maven
+      - run: ulimit -Sn 1024 && make test-previous PYTHON=python
