@@ -307,7 +307,7 @@ def supervisor_lost_error(name: str, supervisor_pid: int) -> NotRunning:
 
 
 def _is_suspended(pid: int) -> bool:
-    from kcluster.world import process_table  # noqa: PLC0415 - it imports asyncio
+    from kcluster.world import process_table  # noqa: PLC0415 - only an error needs it
 
     return pid > 0 and process_table.is_suspended(pid)
 

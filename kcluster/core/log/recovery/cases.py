@@ -1,6 +1,7 @@
 """The table of recovery: what the broker does about each finding, after each kind of restart.
 
-The other files of this package find things, and only this table decides. Its columns:
+The other files of this package find things, and this table decides whether the log is damaged or
+copied again. They always do what CUT and REBUILD say. The columns:
 
     clean      The previous process has shut down, and has synced all files.
     crash      The process was killed. The operating system has kept everything that was written.
