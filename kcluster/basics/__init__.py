@@ -3,7 +3,7 @@
 partitions     ids of topics, `TopicPartition`, and the names of Kafka's internal topics
 process_ids    ids of the brokers and the other processes
 entry_names    the names of our entries in a cluster's directory
-addresses      formats hosts and ports
+addresses      formats hosts and ports, and names the loopback interface
 group_members  names the members of groups for users
 wording        puts counts, lists and durations into English
 limits         bounds of queues, buffers and messages

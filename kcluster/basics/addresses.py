@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import functools
 
+LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
+"""The usual names of the loopback interface."""
+
 
 def format_address(host: str, port: int | str) -> str:
     """Return `host:port`, with an IPv6 address in brackets."""

@@ -47,6 +47,12 @@ class TopicPartition(NamedTuple):
         return f"{self.topic}-{self.partition}"
 
 
+def parse_partition_name(name: str) -> TopicPartition | None:
+    """Parse "orders-0", or return None for another form. A topic may have such a name too."""
+    topic, _, index = name.rpartition("-")
+    return TopicPartition(topic, int(index)) if topic and index.isdecimal() else None
+
+
 class LogHistory(NamedTuple):
     """Says in which cluster, and after which restore of a snapshot, a log was written.
 

@@ -19,6 +19,14 @@ def join_with_and(names: Iterable[object]) -> str:
     return f"{', '.join(first)} and {last}" if first else last
 
 
+def broker_names(ids: Iterable[int]) -> str:
+    """Name brokers for users: "broker 1", "brokers 1 and 2", or "none"."""
+    ordered = sorted(ids)
+    if not ordered:
+        return "none"
+    return f"{'broker' if len(ordered) == 1 else 'brokers'} {join_with_and(ordered)}"
+
+
 def join_truncated(names: Iterable[str], most: int) -> str:
     """List at most `most` names for users, and count the others: "a, b and 3 more"."""
     all_names = list(names)

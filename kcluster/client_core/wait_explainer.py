@@ -6,11 +6,10 @@ topic's `min.insync.replicas`. The client requests them only during that call.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Final
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
-from kcluster.basics.wording import pluralize
+from kcluster.basics.wording import broker_names, pluralize
 from kcluster.client_core.exchange import BrokerExchange, PendingRequest
 from kcluster.client_core.retry_waits import OngoingRetry, Subject
 from kcluster.errors import ErrorCode
@@ -103,7 +102,7 @@ class WaitExplainer:
                 return None
             isr = partition_metadata.isr_nodes
             return (
-                f"{tp} has {pluralize(len(isr), 'replica')} in sync ({_format_brokers(isr)}), and"
+                f"{tp} has {pluralize(len(isr), 'replica')} in sync ({broker_names(isr)}), and"
                 f" {MIN_ISR} is {min_isr or 'higher'}"
             )
         if leader == NO_LEADER:
@@ -117,7 +116,7 @@ class WaitExplainer:
             suffix = (
                 "" if len(down) == len(replicas) else ", and the other replicas may lack records"
             )
-            return f"{tp} has no leader: {_format_brokers(down)} {verb} down{suffix}"
+            return f"{tp} has no leader: {broker_names(down)} {verb} down{suffix}"
         if leader in lost:
             return f"broker {leader}, the leader of {tp}, cannot be reached: {lost[leader]}"
         if retry.code is ErrorCode.LEADER_NOT_AVAILABLE:
@@ -171,9 +170,3 @@ def _fetch_max_wait_ms(pending: PendingRequest) -> int:
     """Return how long the broker may hold this request on purpose. Only Fetch and ShareFetch allow
     that."""
     return getattr(pending.request, "max_wait_ms", 0)
-
-
-def _format_brokers(ids: Sequence[int]) -> str:
-    if not ids:
-        return "none"
-    return f"broker{'' if len(ids) == 1 else 's'} {', '.join(map(str, sorted(ids)))}"

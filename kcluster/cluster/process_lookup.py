@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Container
 from typing import TYPE_CHECKING, TypeAlias, TypedDict
 
-from kcluster.basics.partitions import NO_LEADER, TopicPartition
+from kcluster.basics.partitions import NO_LEADER, TopicPartition, parse_partition_name
 from kcluster.client_core.argument_types import GroupLike, PartitionLike, TopicLike
 from kcluster.errors import ArgumentError, NotFound, Unhealthy
 
@@ -47,8 +47,7 @@ def find_partition(
         # A topic may itself have a name like "orders-0".
         tp = TopicPartition(name, 0)
     else:
-        topic, _, number = name.rpartition("-")
-        tp = TopicPartition(topic, int(number)) if number.isdecimal() else TopicPartition(name, 0)
+        tp = parse_partition_name(name) or TopicPartition(name, 0)
     if tp.topic not in image.topics:
         why = f"topics: {', '.join(sorted(image.topics)) or 'none'}"
         raise NotFound(f"there is no topic {tp.topic}", why, "kcluster topic ls")

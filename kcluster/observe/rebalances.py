@@ -10,7 +10,7 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 import msgspec
 
@@ -26,7 +26,7 @@ from kcluster.core.group_event_texts import (
 from kcluster.observe.event_traces import trace_of
 from kcluster.observe.partition_history import PartitionChange, explain_partition
 from kcluster.observe.process_history import FormatTime
-from kcluster.observe.redeliveries import ReturnedRecords, returned_records
+from kcluster.observe.redeliveries import LineKind, ReturnedRecords, returned_records
 from kcluster.wire.bus.events import ClusterEvent, first_event_after_gap
 
 TYPES: Final = frozenset({"group", "member", "share"})
@@ -73,9 +73,9 @@ class PartitionMove(msgspec.Struct, frozen=True, kw_only=True):
 class GroupHistoryEntry(msgspec.Struct, kw_only=True):
     """One rebalance, or something that has happened to the group between two rebalances."""
 
-    kind: str
-    """rebalance; or restart (of a static member, without a rebalance), coordinator or deleted.
-    A share group has epoch in place of rebalance, because no member stops reading."""
+    kind: Literal["rebalance", "epoch", "restart", "coordinator", "deleted"]
+    """A static member restarts without a rebalance. A share group has epoch in place of
+    rebalance, because no member stops reading."""
     at_ms: int
     ended_ms: int | None = None
     """The wall clock time of the end; None when no end is stored."""
@@ -323,8 +323,7 @@ class TextLine(NamedTuple):
     """One line of output about an entry of a group's history."""
 
     at_ms: int | None
-    kind: str
-    """head, step, late (a step in which a member was too late), move or summary."""
+    kind: LineKind
     text: str
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final
+from typing import Final, Literal, TypeAlias
 
 import msgspec
 
@@ -125,10 +125,15 @@ def dead_letter_events(events: Iterable[ClusterEvent]) -> list[DeadLetterEvent]:
     ]
 
 
-def redelivery_lines(ranges: Sequence[ReturnedRecords]) -> Iterator[tuple[int | None, str, str]]:
-    """Yield (time, kind, text) for each line of output about the first SHOWN ranges.
+LineKind: TypeAlias = Literal["head", "step", "late", "move", "summary"]
+"""The kind of a line about a group's history. A step is late if a member was too late in it."""
 
-    The kinds are the same as in `rebalances.TextLine`."""
+
+def redelivery_lines(
+    ranges: Sequence[ReturnedRecords],
+) -> Iterator[tuple[int | None, LineKind, str]]:
+    """Yield (time, kind, text) for each line of output about the first SHOWN ranges."""
+    kind: LineKind
     for span in ranges[:SHOWN]:
         offsets = format_offset_range(span.first_offset, span.last_offset)
         what = f"{span.topic}-{span.partition} {offsets}"

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from kcluster.basics.entry_names import Entry, is_directory_name, is_file_name
-from kcluster.basics.partitions import TopicPartition
+from kcluster.basics.partitions import TopicPartition, parse_partition_name
 
 SNAPSHOT_FILE: Final = "snapshot.json"
 
@@ -44,8 +44,9 @@ def foreign_entries(directory: Path, own_kinds: Entry) -> list[Path]:
 
 def partition_of(directory: Path) -> TopicPartition:
     """Return the partition that a directory of the kind PARTITION holds."""
-    topic, _, index = directory.name.rpartition("-")
-    return TopicPartition(topic, int(index))
+    tp = parse_partition_name(directory.name)
+    assert tp is not None
+    return tp
 
 
 def _scan(directory: Path | str) -> list[os.DirEntry[str]]:

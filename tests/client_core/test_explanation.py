@@ -104,7 +104,7 @@ def test_too_few_replicas_are_named_with_the_setting() -> None:
 @pytest.mark.parametrize(
     ("offline", "cause"),
     [
-        ([1, 2], "brokers 1, 2 are down"),
+        ([1, 2], "brokers 1 and 2 are down"),
         ([2], "broker 2 is down, and the other replicas may lack records"),
         ([], "an election is due, or no replica can lead"),
     ],

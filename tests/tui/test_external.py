@@ -1,6 +1,6 @@
 """The TUI of a cluster that is known only through Kafka's requests. There is no cluster.
 
-`GOLDEN=write pytest tests/tui/test_external.py` writes the pictures anew.
+`KCLUSTER_REWRITE=1 pytest tests/tui/test_external.py` writes the pictures anew.
 """
 
 from __future__ import annotations

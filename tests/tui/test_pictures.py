@@ -1,6 +1,6 @@
 """Compares the TUI of an example cluster with stored pictures in `golden/`.
 
-`GOLDEN=write pytest tests/tui/test_pictures.py` writes them anew. Read the difference afterwards.
+`KCLUSTER_REWRITE=1 pytest tests/tui/test_pictures.py` writes them anew. Read the difference.
 """
 
 from __future__ import annotations

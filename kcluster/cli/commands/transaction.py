@@ -12,7 +12,7 @@ import typer
 from msgspec.structs import asdict
 
 from kcluster.basics.command_hints import command_with_name, make_hints_runnable, shell_quote
-from kcluster.basics.partitions import TopicPartition
+from kcluster.basics.partitions import TopicPartition, parse_partition_name
 from kcluster.basics.wording import duration_text, similar_names
 from kcluster.cli.framework import output
 from kcluster.cli.framework.admin_access import (
@@ -324,7 +324,8 @@ def _find_partitions(admin: Admin, name: str, hint_options: str) -> list[TopicPa
     """Return the partitions that `TOPIC` or `TOPIC-PARTITION` names. Raises UsageError if there are
     none."""
     topics = {topic.name for topic in admin.topics(internal=True)}
-    if topics.isdisjoint((name, name.rpartition("-")[0])):
+    tp = parse_partition_name(name)
+    if name not in topics and (tp is None or tp.topic not in topics):
         raise _unknown_id_error(admin, name, hint_options)
     return find_partitions(admin, [name], hint_options)
 

@@ -12,7 +12,12 @@ import typer
 from msgspec.structs import asdict, replace
 
 from kcluster.basics.command_hints import command_with_name, make_hints_runnable
-from kcluster.basics.partitions import NO_LEADER, SHARE_STATE_TOPIC, TopicPartition
+from kcluster.basics.partitions import (
+    NO_LEADER,
+    SHARE_STATE_TOPIC,
+    TopicPartition,
+    parse_partition_name,
+)
 from kcluster.basics.wording import duration_text, printable, similar_names
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, parse_since_ms
@@ -139,8 +144,9 @@ def _partitions_named(
     if matches := [tp for tp in stored_partitions if str(tp) == name]:
         return matches
     _refuse_bare_group_name(name, cluster)
-    topic, _, index = name.rpartition("-")
-    kind, topic = ("partition", topic) if index.isdecimal() else ("topic", name)
+    partition = parse_partition_name(name)
+    kind = "partition" if partition else "topic"
+    topic = partition.topic if partition else name
     similar = similar_names(topic, {tp.topic for tp in stored_partitions})
     why = f"similar topics: {', '.join(similar)}" if similar else "no stored event is about it"
     raise NotFound(f"there is no {kind} {name}", why, f"kcluster topic ls -c {cluster}")

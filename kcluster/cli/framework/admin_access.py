@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
 from kcluster.basics.command_hints import is_local_cluster, is_saved_cluster
-from kcluster.basics.partitions import TopicPartition, partitions_by_topic
+from kcluster.basics.partitions import TopicPartition, parse_partition_name, partitions_by_topic
 from kcluster.basics.wording import (
     consecutive_ranges,
     deleted_unread_text,
@@ -156,19 +156,19 @@ def find_partitions(
     counts = {topic.name: len(topic.partitions) for topic in admin.topics(internal=True)}
     partitions: set[TopicPartition] = set()
     for text in texts:
-        name, _, index = text.rpartition("-")
+        tp = parse_partition_name(text)
         if text in counts:
             partitions.update(TopicPartition(text, number) for number in range(counts[text]))
-        elif name not in counts or not index.isdecimal():
+        elif tp is None or tp.topic not in counts:
             error = ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, similar_names_text(text, counts))
             raise to_usage_error(
                 f"there is no topic {text}", error, f"kcluster topic ls{hint_options}"
             )
-        elif int(index) < counts[name]:
-            partitions.add(TopicPartition(name, int(index)))
+        elif tp.partition < counts[tp.topic]:
+            partitions.add(tp)
         else:
-            why = f"{name} has {pluralize(counts[name], 'partition')}, numbered from 0"
-            hint = f"kcluster topic describe {name}{hint_options}"
+            why = f"{tp.topic} has {pluralize(counts[tp.topic], 'partition')}, numbered from 0"
+            hint = f"kcluster topic describe {tp.topic}{hint_options}"
             raise NotFound(f"there is no partition {text}", why, hint)
     return sorted(partitions)
 

@@ -7,7 +7,7 @@ import time
 from collections.abc import Container
 from typing import Annotated
 
-from kcluster.basics.partitions import TopicPartition
+from kcluster.basics.partitions import TopicPartition, parse_partition_name
 from kcluster.basics.process_ids import CONTROLLER_NAMES, COORDINATOR, bus_address_of_id
 from kcluster.basics.quantities import parse_duration_ms
 from kcluster.cli.framework import connection_options
@@ -165,11 +165,10 @@ def parse_since_ms(text: str | None) -> int:
 
 def parse_partition(text: str, example: str) -> TopicPartition:
     """Parse "orders-0". The partition need not exist. Raises UsageError for any other form."""
-    topic, _, number = text.rpartition("-")
-    if not topic or not number.isdecimal():
+    if (tp := parse_partition_name(text)) is None:
         why = "a partition is written as TOPIC-NUMBER"
         raise InvalidInput(f"{text!r} does not name a partition", why, example)
-    return TopicPartition(topic, int(number))
+    return tp
 
 
 def parse_rack_names(text: str, example: str) -> list[str]:

@@ -35,7 +35,7 @@ LISTENER_SETTINGS = ("listeners", "advertised.listeners", PROTOCOL_MAP, *REPLACE
 
 LISTENER = re.compile(r"(?P<name>[\w-]+)://(?P<host>\[.*\]|[^:]*):(?P<port>[0-9]+)")
 WILDCARDS = ("", "0.0.0.0", "[::]")
-LOOPBACK_HOSTS = ("localhost", "127.0.0.1")
+IPV4_LOOPBACK_HOSTS = ("localhost", "127.0.0.1")
 SECURE = re.compile(r"SSL|SASL")
 USE_SECURITY = (
     "Remove it, and use KCLUSTER_UP_TLS or the users and ACLs of kcluster.toml;"
@@ -67,11 +67,11 @@ class Listener(NamedTuple):
 
     @property
     def is_loopback(self) -> bool:
-        return self.bound.host in LOOPBACK_HOSTS
+        return self.bound.host in IPV4_LOOPBACK_HOSTS
 
     @property
     def is_advertised_as_loopback(self) -> bool:
-        return self.advertised.host in LOOPBACK_HOSTS
+        return self.advertised.host in IPV4_LOOPBACK_HOSTS
 
     @property
     def text(self) -> str:

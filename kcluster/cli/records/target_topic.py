@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import Final
 
 from kcluster.basics.command_hints import command_with_name, make_hints_runnable
+from kcluster.basics.partitions import parse_partition_name
 from kcluster.basics.wording import duration_text, format_duration
 from kcluster.cli.framework import output
 from kcluster.cli.framework.admin_access import explain_errors
@@ -61,9 +62,9 @@ class TargetTopic:
     def warn_if_name_is_a_partition(self) -> None:
         """Print a warning for a name such as `orders-0` if only the topic `orders` exists, because
         other commands take that name for a partition."""
-        topic, _, index = self._name.rpartition("-")
-        if not topic or not index.isdecimal():
+        if (tp := parse_partition_name(self._name)) is None:
             return
+        topic, index = tp
         with suppress(ApiError), connect_admin(self._brokers, LOOKUP_MS) as admin:
             if not _has_topic(admin, self._name) and _has_topic(admin, topic):
                 command = command_with_name("produce", topic, f" -p {index}{self._at}")

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.addresses import LOOPBACK_HOSTS
 from kcluster.cli.framework import output
 from kcluster.cli.scripts.script import Arguments, Option, parse_integer
 from kcluster.client.admin import Admin, connect_admin
@@ -36,7 +37,6 @@ API_TIMEOUT_MS: Final = 60_000
 
 FOR_EVER_MS: Final = 1 << 50
 RECONNECT_S: Final = 0.2
-LOOPBACK_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 SECURITY_PREFIXES: Final = ("security.", "ssl.", "sasl.", "config.providers")
 
 

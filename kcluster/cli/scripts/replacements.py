@@ -10,8 +10,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from kcluster.basics.addresses import LOOPBACK_HOSTS
 from kcluster.basics.command_hints import program_name, shell_quote
-from kcluster.cli.scripts.clients import LOOPBACK_HOSTS
 from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.directories import list_recorded_clusters

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 
-from kcluster.basics.partitions import TopicPartition
+from kcluster.basics.partitions import TopicPartition, parse_partition_name
 from kcluster.cluster.operations import reassignment_plan
 from kcluster.cluster.operations.reassigner import Reassigner
 from kcluster.cluster.operations.reassignment_plan import Assignments, Move
@@ -62,11 +62,11 @@ def resolve_partition_names(
     partitions: list[TopicPartition] = []
     for name in names or sorted(image.topics):
         text = name if isinstance(name, str) else str(TopicPartition(*name))
-        topic, _, index = text.rpartition("-")
+        tp = parse_partition_name(text)
         if name in image.topics:
             partitions += [TopicPartition(text, i) for i in sorted(image.topics[text].partitions)]
-        elif index.isdecimal() and image.partition(TopicPartition(topic, int(index))):
-            partitions.append(TopicPartition(topic, int(index)))
+        elif tp and image.partition(tp):
+            partitions.append(tp)
         else:
             why = f"topics of cluster {cluster}: {', '.join(sorted(image.topics)[:10]) or 'none'}"
             hint = f"kcluster topic ls -c {cluster}"

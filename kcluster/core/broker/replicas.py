@@ -27,7 +27,7 @@ from typing import Final
 import msgspec
 
 from kcluster.basics.entry_names import Entry, is_directory_name
-from kcluster.basics.partitions import TopicPartition
+from kcluster.basics.partitions import TopicPartition, parse_partition_name
 from kcluster.config import LogConfig
 from kcluster.core import traces
 from kcluster.core.broker.checkpoints import Checkpoints
@@ -105,10 +105,10 @@ class LocalReplicas(msgspec.Struct, eq=False):
                 if topic_id := self._read_undisputed_topic_id(name):
                     self._set_aside[name] = topic_id
                 continue
-            topic, _, index = name.rpartition("-")
-            if topic == _METADATA_LOG:
+            tp = parse_partition_name(name)
+            assert tp is not None
+            if tp.topic == _METADATA_LOG:
                 continue
-            tp = TopicPartition(topic, int(index))
             notice_count = len(self.notices)
             topic_id = self._read_topic_id(name) or self._restore_topic_id(turn, name)
             if topic_id is None:

@@ -240,6 +240,7 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
     def _describe_replica(self, replica: Replica) -> monitoring.ReplicaState:
         log = replica.log
         leader = replica.leader
+        role: monitoring.Role
         if replica.offline:
             role = "offline"
         elif leader:

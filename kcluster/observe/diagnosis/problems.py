@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
 from kcluster.basics.addresses import format_address
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.basics.wording import join_with_and, pluralize, printable
+from kcluster.basics.wording import broker_names, join_with_and, pluralize, printable
 from kcluster.observe.diagnosis.availability import partition_names
 from kcluster.observe.diagnosis.steps import Action, Step, merge_steps
 from kcluster.observe.resource_shortages import shortage_texts
@@ -96,10 +96,6 @@ def with_health(snapshot: ClusterSnapshot) -> ClusterSnapshot:
         health = "ok"
     texts = [problem.text for problem in problems]
     return msgspec.structs.replace(snapshot, health=health, problems=texts)
-
-
-def _broker_names(ids: Collection[int]) -> str:
-    return f"{'broker' if len(ids) == 1 else 'brokers'} {join_with_and(sorted(ids))}"
 
 
 def _missing_from_isr(partition: PartitionStatus) -> set[int]:
@@ -303,7 +299,7 @@ class _Diagnosis:
                 names = " or ".join(f"broker {id}" for id in complete)
                 return f"{names}, the last in-sync {replicas}"
         elif missing := [id for id in partition.last_known_elr if id not in working]:
-            return f"{_broker_names(missing)}, to compare the logs that may have lost records"
+            return f"{broker_names(missing)}, to compare the logs that may have lost records"
         return "an election" if self._coordinator.state == "running" else "the coordinator"
 
     def _needs_unclean_election(self, partition: PartitionStatus) -> bool:
@@ -325,11 +321,11 @@ class _Diagnosis:
         yield Problem(
             kind=Kind.UNDER_REPLICATED,
             text=f"{partitions} with fewer in-sync replicas than assigned",
-            waits_for=f"{_broker_names(missing)} to catch up",
+            waits_for=f"{broker_names(missing)} to catch up",
             steps=self.steps_for(missing),
         )
         if throttled := {id for p, ids in lacking for id in p.throttled if id in ids}:
-            text = f"a replication throttle holds back {_broker_names(throttled)}"
+            text = f"a replication throttle holds back {broker_names(throttled)}"
             yield Problem(Kind.THROTTLE, text, steps=[Step(Action.UNTHROTTLE)])
 
     def find_stalls(self, causes: Sequence[Problem]) -> Iterator[Problem]:
@@ -348,7 +344,7 @@ class _Diagnosis:
         yield Problem(
             kind=Kind.EXPLAINED_STALL if is_explained else Kind.STALL,
             text=f"the high watermark of {partition_names(stalled)} stands still",
-            waits_for=_broker_names({id for partition in stalled for id in partition.stalled_by}),
+            waits_for=broker_names({id for partition in stalled for id in partition.stalled_by}),
             needs_user=not is_explained,
         )
 

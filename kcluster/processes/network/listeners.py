@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.addresses import format_address
+from kcluster.basics.addresses import LOOPBACK_HOSTS, format_address
 from kcluster.core.turn import Listener
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.processes.network.ports import port_problem
@@ -308,7 +308,7 @@ def _security_warnings(cluster: ClusterFile, who: str) -> list[str]:
 
 
 def _is_loopback(host: str) -> bool:
-    return host in ("::1", "localhost") or host.startswith("127.")
+    return host in LOOPBACK_HOSTS or host.startswith("127.")
 
 
 def _bootstrap_servers(host: str, ports: Sequence[int]) -> str:

@@ -29,7 +29,7 @@ from kcluster.processes.supervisor.event_recorder import Fields
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.spawner import Spawner
 from kcluster.processes.supervisor.waiting import ProcessWaiters
-from kcluster.wire.bus.control import RegistryStatus
+from kcluster.wire.bus.control import RegistryStatus, SupervisorPhase
 from kcluster.world import process_table
 
 ENTRY: Final = "kcluster.processes.servers.registry"
@@ -39,7 +39,7 @@ class SupervisorProtocol(Protocol):
     """The part of `Supervisor` that the registry needs."""
 
     workdir: Workdir
-    phase: str
+    phase: SupervisorPhase
     waiters: ProcessWaiters
     on_ready: Callable[[ServerProcess], None]
 

@@ -51,6 +51,7 @@ from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.spawner import Spawner
 from kcluster.processes.supervisor.waiting import ProcessWaiters
 from kcluster.wire.bus.clock_moves import ClockMoved
+from kcluster.wire.bus.control import SupervisorPhase
 from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
 from kcluster.wire.bus.faults import FaultsSet, FaultStruck
 from kcluster.wire.bus.monitoring import Image
@@ -96,8 +97,7 @@ class Supervisor:
 
     def __init__(self, workdir: Workdir, spawner: Spawner, loop: asyncio.AbstractEventLoop) -> None:
         self.workdir = workdir
-        self.phase = "starting"
-        """starting, up or stopping."""
+        self.phase: SupervisorPhase = "starting"
         self.processes = {id: ServerProcess(id=id) for id in workdir.cluster.server_ids}
         self.started_ms = wall_ms()
         self.on_ready: Callable[[ServerProcess], None] = lambda process: None

@@ -16,7 +16,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
-from kcluster.basics.partitions import NO_LEADER
+from kcluster.basics.partitions import NO_LEADER, parse_partition_name
 from kcluster.client_core.results import Group
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tools.learn.conditions import (
@@ -116,8 +116,8 @@ def _resolve_placeholder(
     if subject is None:
         return figures.get(f"{word}.{field}" if field else word)
     if word in OF_PARTITION:
-        topic, _, partition = subject.rpartition("-")
-        partitions = view.partitions(topic, int(partition))
+        tp = parse_partition_name(subject)
+        partitions = view.partitions(tp.topic, tp.partition) if tp else []
         return OF_PARTITION[word](partitions[0]) if partitions else None
     if word in OF_GROUP:
         group = (view.groups or {}).get(subject)

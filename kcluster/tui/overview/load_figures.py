@@ -5,15 +5,19 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import Literal
 
-from kcluster.tools.chaos.load.status_files import PublishedFigures, PublishedLoad, PublishedVerdict
+from kcluster.tools.chaos.load.status_files import (
+    LoadPhase,
+    PublishedFigures,
+    PublishedLoad,
+    PublishedVerdict,
+)
 
 
 @dataclass(slots=True)
 class LoadState:
-    phase: str = "off"
-    """The phase of the load: off, starting, running, ending (it reads all records back), over or
-    failed."""
+    phase: Literal["off", "starting", "failed"] | LoadPhase = "off"
     figures: PublishedFigures | None = None
     rate: float | None = None
     """Records per second. None until the load has reported twice."""

@@ -14,7 +14,7 @@ there is not an error.
 """
 
 # Annotations are not postponed here: msgspec would compile each of them when a process starts.
-from typing import Literal
+from typing import Literal, TypeAlias
 
 import msgspec
 
@@ -363,6 +363,9 @@ class PackageChanges(msgspec.Struct, frozen=True):
     """The deleted packages of which the cluster has no copy."""
 
 
+SupervisorPhase: TypeAlias = Literal["starting", "up", "stopping"]
+
+
 class Description(msgspec.Struct, frozen=True, tag=True):
     """The state of the cluster and its processes, as the supervisor returns it for `Describe` and
     `Watch`."""
@@ -370,8 +373,7 @@ class Description(msgspec.Struct, frozen=True, tag=True):
     name: str
     directory: str
     supervisor_pid: int
-    phase: str
-    """starting, up or stopping."""
+    phase: SupervisorPhase
     restart: str
     options: dict[str, str]
     processes: list[ProcessInfo]

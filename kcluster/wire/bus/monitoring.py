@@ -17,6 +17,8 @@ import msgspec
 STALL_MS: Final = 10_000
 """A high watermark is stalled when it has stood still for so long below the log end offset."""
 
+Role: TypeAlias = Literal["leader", "follower", "offline"]
+
 RequestOutcome: TypeAlias = Literal["", "waiting", "closed"]
 """A request is done (""), still waits, or has lost its connection before it got a response."""
 
@@ -54,8 +56,7 @@ class OldestTransaction(msgspec.Struct, frozen=True):
 class ReplicaState(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     topic: str
     partition: int
-    role: str
-    """leader, follower or offline."""
+    role: Role
     leader_epoch: int
     log_start_offset: int
     log_end_offset: int

@@ -7,7 +7,7 @@ from typing import ClassVar, Final, Self
 
 import msgspec
 
-from kcluster.basics.partitions import TopicPartition
+from kcluster.basics.partitions import TopicPartition, parse_partition_name
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.errors import ErrorCode, InvalidInput
 
@@ -74,9 +74,9 @@ class RequestFault(
         request, because either topic may be created after the fault."""
         if self.partition is not None or self.topic in topics:
             return self
-        topic, _, number = self.topic.rpartition("-")
-        if topic in topics and number.isdecimal() and self._can_name_partitions:
-            return msgspec.structs.replace(self, topic=topic, partition=int(number))
+        tp = parse_partition_name(self.topic)
+        if tp and tp.topic in topics and self._can_name_partitions:
+            return msgspec.structs.replace(self, topic=tp.topic, partition=tp.partition)
         return self
 
     @property

@@ -271,7 +271,7 @@ def test_a_loss_that_was_planted_in_every_replica_is_found(
         report = checked_load.check_and_report()
     assert (report.verdict, exit_code(report), report.lost) == ("violated", 11, 1)
     assert found(report) == {"lost-write": 1}
-    assert "on brokers 1, 2, 3" in report.anomalies["lost-write"].examples[0]
+    assert "on brokers 1, 2 and 3" in report.anomalies["lost-write"].examples[0]
     assert checked_load.check_and_report().verdict == "ok"
 
 

@@ -46,7 +46,7 @@ def picture(view: View, size: tuple[int, int], keys: Sequence[str] = ()) -> str:
 
 def assert_golden(name: str, text: str) -> None:
     path = GOLDEN / f"{name}.txt"
-    if os.environ.get("GOLDEN") == "write":
+    if os.environ.get("KCLUSTER_REWRITE"):
         path.parent.mkdir(exist_ok=True)
         path.write_text(text)
-    assert text == path.read_text(), f"{path} differs; GOLDEN=write writes it anew"
+    assert text == path.read_text(), f"{path} differs; KCLUSTER_REWRITE=1 writes it anew"

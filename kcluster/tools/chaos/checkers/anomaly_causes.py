@@ -24,14 +24,14 @@ import msgspec
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.basics.wording import pluralize
+from kcluster.basics.wording import broker_names, pluralize
 from kcluster.core.traces import Elected, Warned, WarningKind
 from kcluster.observe.event_traces import trace_of
 from kcluster.observe.fault_history import can_delay_messages, parse_fault_target
 from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership
 from kcluster.observe.partition_history import explain_partitions
 from kcluster.observe.process_history import UNKNOWN, FormatTime
-from kcluster.tools.chaos.checkers.check_result import AnomalyRange, CheckResult, format_brokers
+from kcluster.tools.chaos.checkers.check_result import AnomalyRange, CheckResult
 from kcluster.tools.chaos.checkers.fault_periods import FaultPeriod
 from kcluster.wire.bus.events import ClusterEvent
 
@@ -371,7 +371,7 @@ def _describe_anomaly(
     word = WORDS.get(name, name)
     if tp.partition < 0:
         return f"{tp.topic}: {pluralize(anomaly_range.records, 'time')} {word}"
-    where = f" on {format_brokers(brokers)}" if brokers else ""
+    where = f" on {broker_names(brokers)}" if brokers else ""
     if name == "diverged-logs":
         return f"{tp}: the logs{where} differ from offset {anomaly_range.first_offset} on"
     if name == "corrupt-log":

@@ -6,7 +6,6 @@ little memory.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
@@ -15,11 +14,6 @@ from kcluster.check.anomalies import Anomalies
 RUNS_MAX: Final = 100_000
 """Maximum number of `AnomalyRange` entries. Further anomalies are counted, but their places are not
 kept."""
-
-
-def format_brokers(brokers: Sequence[int]) -> str:
-    """Name the replicas that have an anomaly: "broker 1", or "brokers 1, 2"."""
-    return f"broker{'s' if len(brokers) > 1 else ''} {', '.join(map(str, brokers))}"
 
 
 class AnomalyLocation(NamedTuple):

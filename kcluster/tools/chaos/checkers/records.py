@@ -23,8 +23,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from kcluster.basics.partitions import TopicPartition
+from kcluster.basics.wording import broker_names
 from kcluster.errors import CorruptLogError
-from kcluster.tools.chaos.checkers.check_result import AnomalyLocation, CheckResult, format_brokers
+from kcluster.tools.chaos.checkers.check_result import AnomalyLocation, CheckResult
 from kcluster.tools.chaos.checkers.replicas import ReplicaBatch, UnreadableReplica
 from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
 from kcluster.tools.chaos.load.record_generator import (
@@ -282,7 +283,7 @@ class _PartitionChecker:
         tokens = self.expired + tokens[len(self.expired) :]
         affected = tuple(brokers) if self.has_diverged else ()
         location = AnomalyLocation(self.tp.partition, brokers=affected)
-        where = f"{self.tp} on {format_brokers(brokers)}"
+        where = f"{self.tp} on {broker_names(brokers)}"
         offsets = {stream: array("q", [-1]) * len(sends) for stream, sends in self.streams.items()}
         for offset, token in enumerate(tokens, self.begin):
             if token >= 0:

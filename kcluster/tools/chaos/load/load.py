@@ -36,7 +36,7 @@ from kcluster.tools.chaos.load.plan import LoadPlan
 from kcluster.tools.chaos.load.reader import LoadReader
 from kcluster.tools.chaos.load.record_generator import RecordGenerator
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics, SentRecords
-from kcluster.tools.chaos.load.status_files import LoadStatusPublisher
+from kcluster.tools.chaos.load.status_files import LoadPhase, LoadStatusPublisher
 from kcluster.tools.chaos.load.topic import AGAIN_S, LoadTopic
 from kcluster.tools.chaos.load.transaction_writer import TransactionWriter
 from kcluster.tools.chaos.load.writer import NonTransactionalWriter
@@ -223,7 +223,7 @@ class CheckedLoad:
         )
         return self._figures
 
-    def _phase_and_figures(self) -> tuple[str, LoadFigures]:
+    def _phase_and_figures(self) -> tuple[LoadPhase, LoadFigures]:
         """The phase and the figures for the TUI."""
         is_ending = self._stops_writing.is_set()
         figures = self._figures

@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, Literal, TypeAlias
 
 import msgspec
 
@@ -74,6 +74,10 @@ class PublishedVerdict(msgspec.Struct, frozen=True, kw_only=True):
     brokers_out_of_sync: list[int] = []
 
 
+LoadPhase: TypeAlias = Literal["running", "ending", "over"]
+"""A load that is ending waits for the replicas, and then reads them."""
+
+
 class PublishedLoad(msgspec.Struct, frozen=True, kw_only=True):
     pid: int
     run: str
@@ -85,8 +89,7 @@ class PublishedLoad(msgspec.Struct, frozen=True, kw_only=True):
     """When the load began, by the wall clock."""
     at_ms: int
     """When this status was written, by the wall clock."""
-    phase: str
-    """running, ending (it waits for replicas, then reads them) or over."""
+    phase: LoadPhase
     figures: PublishedFigures
     verdict: PublishedVerdict | None = None
 
@@ -100,7 +103,7 @@ class LoadStatusPublisher(threading.Thread):
         run: str,
         command: str,
         topic: str,
-        read_figures: Callable[[], tuple[str, object]],
+        read_figures: Callable[[], tuple[LoadPhase, object]],
     ) -> None:
         """`read_figures` returns the phase and the current figures, with at least the fields that
         the TUI shows."""
@@ -134,7 +137,9 @@ class LoadStatusPublisher(threading.Thread):
         published_verdict = msgspec.convert(verdict, PublishedVerdict, from_attributes=True)
         self._write("over", figures, published_verdict)
 
-    def _write(self, phase: str, figures: object, verdict: PublishedVerdict | None = None) -> None:
+    def _write(
+        self, phase: LoadPhase, figures: object, verdict: PublishedVerdict | None = None
+    ) -> None:
         published_figures = msgspec.convert(figures, PublishedFigures, from_attributes=True)
         status = self._make_status(
             at_ms=_now_ms(), phase=phase, figures=published_figures, verdict=verdict

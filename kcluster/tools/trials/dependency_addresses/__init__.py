@@ -13,7 +13,6 @@ environment       the variables and files with which a driver would choose anoth
 """
 
 from kcluster.tools.trials.dependency_addresses.address import (
-    LOCAL_HOSTS,
     LOOPBACK,
     AddressError,
     DependencyAddress,
@@ -21,7 +20,6 @@ from kcluster.tools.trials.dependency_addresses.address import (
 from kcluster.tools.trials.dependency_addresses.parsing import parse_address, parse_host_and_port
 
 __all__ = [
-    "LOCAL_HOSTS",
     "LOOPBACK",
     "AddressError",
     "DependencyAddress",

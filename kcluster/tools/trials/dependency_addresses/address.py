@@ -12,7 +12,6 @@ import msgspec
 
 LOOPBACK: Final = ("127.0.0.1", "::1")
 """The addresses on which a relay listens."""
-LOCAL_HOSTS: Final = ("localhost", *LOOPBACK)
 
 HOST: Final = r"(?:\[[0-9A-Fa-f:.]+\]|(?:[\w-]{1,63}\.)*[\w-]{1,63}\.?)"
 """The pattern of a host name, an IPv4 address, or an IPv6 address in brackets."""

@@ -11,9 +11,9 @@ import contextlib
 import os
 from pathlib import Path
 
+from kcluster.basics.addresses import LOOPBACK_HOSTS
 from kcluster.tools.trials.dependency_addresses.address import (
     LIBPQ,
-    LOCAL_HOSTS,
     LOOPBACK,
     AddressError,
     DependencyAddress,
@@ -45,7 +45,7 @@ def check_hostaddr(address: DependencyAddress) -> None:
     """Raises AddressError if libpq would connect to a `hostaddr` in place of the address's host."""
     if address.driver != LIBPQ:
         return
-    harmless = ("", LOOPBACK[0]) if address.host in LOCAL_HOSTS else ("",)
+    harmless = ("", LOOPBACK[0]) if address.host in LOOPBACK_HOSTS else ("",)
     if os.environ.get("PGHOSTADDR", "") not in harmless:
         raise AddressError("PGHOSTADDR takes the place of its host", "unset PGHOSTADDR")
     if _hostaddr_of_service(_service_of(address)) not in harmless:

@@ -19,10 +19,10 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from kcluster.basics import open_files
+from kcluster.basics.addresses import LOOPBACK_HOSTS
 from kcluster.errors import InvalidInput, Unhealthy
 from kcluster.tools.trials.checker.fault_points import REGISTRY, Target, TargetKind
 from kcluster.tools.trials.dependency_addresses import (
-    LOCAL_HOSTS,
     AddressError,
 )
 from kcluster.tools.trials.plan import RUN_NUMBER, TrialPlan
@@ -146,7 +146,7 @@ class DependencyRelays(contextlib.ExitStack[bool | None]):
         self._relayed: dict[str, Dependency] = {}
         """The named dependencies and the schema registry, each with its real address."""
         # A registry with another host is meant for a container, which cannot reach a relay.
-        if urllib.parse.urlsplit(registry_url).hostname in LOCAL_HOSTS:
+        if urllib.parse.urlsplit(registry_url).hostname in LOOPBACK_HOSTS:
             variable = REGISTRY.removeprefix("$")
             registry = Dependency(variable=variable, variables={variable: registry_url})
             self._relayed[REGISTRY] = registry

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from kcluster.basics.addresses import LOOPBACK_HOSTS
 from kcluster.errors import InvalidInput
 from kcluster.tools.trials.dependency_addresses import (
-    LOCAL_HOSTS,
     AddressError,
     DependencyAddress,
     parse_address,
@@ -168,7 +168,7 @@ def check_address(dependency: Dependency) -> None:
             f"{other} seems to share its host or its port, and would then lead to another server",
             f"both variables of {_pair_with(other)}, or unset {other}",
         )
-    if address.port == dependency.port and address.host.lower() in LOCAL_HOSTS:
+    if address.port == dependency.port and address.host.lower() in LOOPBACK_HOSTS:
         what = f"the proxy of {dependency.name} cannot have the port of the real address"
         raise InvalidInput(what, "", "another port, also in the config file of the program")
 

@@ -14,6 +14,7 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.addresses import LOOPBACK_HOSTS
 from kcluster.basics.wording import join_truncated
 from kcluster.cluster.program_env import names_first_broker, parse_address_variables
 from kcluster.tools.trials.checker.history import History
@@ -46,7 +47,7 @@ _CONNECTION_FAILURE: Final = re.compile(
 """How the common runtimes and drivers report that nothing answers at an address."""
 _KAFKA_PORT: Final = re.compile(r"(?:\b([A-Za-z][\w.-]*|127\.0\.0\.1)\W{1,3})?\b([123]?909[2-4])\b")
 """The ports that tutorials and Compose files give Kafka, with the host in front of them."""
-_LOCAL_HOSTS: Final = ("", "localhost", "127.0.0.1", "port")
+_LOCAL_HOSTS: Final = ("", "port", *LOOPBACK_HOSTS)
 _SERVERS: Final = {
     "5432": "PostgreSQL",
     "3306": "MySQL",

@@ -368,7 +368,8 @@ def test_damage_explains_differing_logs_and_comes_before_the_settings_of_the_pro
     case.result.add("corrupt-log", "", AnomalyLocation(0, 11, (2,)))
     case.lose(range(12, 13), 50, (2,))
     assert case.texts() == [
-        f"orders-0: the logs on brokers 1, 2 differ from offset 10 on: broker 2 reported: {text}",
+        f"orders-0: the logs on brokers 1 and 2 differ from offset 10 on:"
+        f" broker 2 reported: {text}",
         f"orders-0: the log on broker 2 is damaged from offset 11 on: broker 2 reported: {text}",
         f"orders-0, offset 12 lost on broker 2: broker 2 reported: {text}",
     ]
