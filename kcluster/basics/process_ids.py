@@ -21,8 +21,8 @@ REGISTRY = -3
 registry is not on the bus (ZeroMQ)."""
 
 TUI_CLIENT_ID = "kcluster-top"
-"""The client id with which the TUI asks for groups and the like. A fault affects this client only
-if it names it. Otherwise an open TUI could use up the fault that is meant for an application."""
+"""The client id with which the TUI and the metrics server ask for groups and the like. A fault
+affects this client only if it names it. Otherwise they could use up an application's fault."""
 
 OUTPUT_COORDINATOR = 0
 """The id of the coordinator in JSON output, if the broker ids do not begin at 0."""

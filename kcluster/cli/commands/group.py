@@ -501,6 +501,10 @@ def reset(
         plan = compute_reset_offsets(admin, partitions, committed, target)
         if plan and not dry_run:
             admin.commit(name, plan, share=share)
+    if to is not None and to.isdecimal() and any(offset < int(to) for offset in plan.values()):
+        output.warning(
+            f"offset {to} is beyond the end, which is used instead; a time begins with @"
+        )
     rows = [
         {**tp._asdict(), "before": committed.get(tp), "after": plan.get(tp)} for tp in partitions
     ]

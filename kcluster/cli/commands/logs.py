@@ -15,7 +15,7 @@ from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.signal_handlers import interrupt_on_termination
 from kcluster.cli.framework.traits import traits
 from kcluster.errors import InvalidInput, NotFound
-from kcluster.supervisor_client.find import recorded_cluster
+from kcluster.supervisor_client.find import connect, recorded_cluster
 
 app = typer.Typer()
 
@@ -43,9 +43,10 @@ def logs(
     """Show log messages of the processes of a cluster.
 
     With --requests, each request gets a line with its client id, API, topics or group, errors and
-    duration, and one more if it still waits after 3 s. Fetches without records and the TUI's own
-    requests are left out. No line has records, passwords or values of settings. Brokers are slower
-    while this runs.
+    duration, and one more if it still waits after 3 s. Topics with errors come first. The duration
+    includes the wait for earlier responses on the connection. Fetches without records are left
+    out, and so are the TUI and the metrics server. No line has records, passwords or values of
+    settings. Brokers are slower while this runs. `kcluster events` says why a member has left.
 
     \b
     kcluster logs 2 coordinator -f
@@ -80,6 +81,7 @@ def logs(
 def _follow_requests(cluster: str, names: list[str]) -> None:
     from kcluster.cluster.process_connections import ProcessConnections
     from kcluster.observe.request_log import follow_requests
+    from kcluster.supervisor_client.control import ControlTimeout
 
     if others := [name for name in names if not name.startswith("broker-")]:
         what = f"--requests is for brokers, not for the {others[0]}"
@@ -88,10 +90,13 @@ def _follow_requests(cluster: str, names: list[str]) -> None:
         )
     brokers = parse_broker_ids(names)
     with ProcessConnections.for_cluster(cluster) as connections:
-        for line in follow_requests(
-            connections.control, connections.bus_client, brokers, output.note
-        ):
-            output.print_line(line)
+        lines = follow_requests(connections.control, connections.bus_client, brokers, output.note)
+        try:
+            for line in lines:
+                output.print_line(line)
+        except ControlTimeout:
+            connect(cluster).close()  # This raises NotRunning if the cluster has stopped.
+            raise
 
 
 class _LogFileTail:

@@ -28,20 +28,23 @@ class OutputPipe:
         self._is_pipe = stat.S_IFMT(os.fstat(1).st_mode) in (stat.S_IFIFO, stat.S_IFSOCK)
         self._has_written = False
 
+    def has_lost_reader(self, *, after_write: bool) -> bool:
+        """Find out whether the pipe is closed, and keep the result in `is_closed`."""
+        if self._is_pipe:
+            poller = select.poll()
+            poller.register(1, select.POLLERR)
+            is_first_write = after_write and not self._has_written
+            self._has_written |= after_write
+            self.is_closed = bool(poller.poll(FIRST_READ_MS if is_first_write else 0))
+        return self.is_closed
+
     def check(self, consumer: Consumer, *, after_write: bool = False) -> None:
         """If the pipe is closed, take back the offsets that are not committed yet.
 
         Call this before each poll, and after each write, also a failed one. Do not call it after
         Ctrl-C, which also ends a reader that has read everything."""
         group = consumer._core.group
-        if group is None or not self._is_pipe:
-            return
-        poller = select.poll()
-        poller.register(1, select.POLLERR)
-        is_first_write = after_write and not self._has_written
-        self._has_written |= after_write
-        self.is_closed = bool(poller.poll(FIRST_READ_MS if is_first_write else 0))
-        if self.is_closed:
+        if group is not None and self.has_lost_reader(after_write=after_write):
             with consumer._lock_core():
                 kept = {
                     tp: group.offsets.committed.get(tp, group.consumer.first_read_offset(tp))

@@ -15,6 +15,7 @@ Sources: KIP-43, KIP-152, KIP-306, KIP-368; `SaslServerAuthenticator` and `Kafka
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Sequence
 from enum import Enum, auto
 from random import Random
@@ -225,6 +226,10 @@ class Authentication(msgspec.Struct, eq=False, kw_only=True):
                 return False
         if not may_pass:
             self._stage = SaslStage.FAILED
+            if (request_log := self.shared.connections.request_log) is not None:
+                with contextlib.suppress(RemoteProtocolError):
+                    header, _ = parse_request_header(frame)
+                    request_log.refuse(header, "unauthenticated", turn)
             self.shared.connections.close(turn, self.connection)
         return may_pass
 

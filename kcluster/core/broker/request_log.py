@@ -23,7 +23,7 @@ import msgspec
 from kcluster.basics.partitions import ZERO_TOPIC_ID, topic_id_text
 from kcluster.basics.process_ids import TUI_CLIENT_ID
 from kcluster.core.broker.connection import NAME_CHARACTERS, OTHER_BROKER, Connection, OpenRequest
-from kcluster.errors import ErrorCode, error_name
+from kcluster.errors import error_name
 from kcluster.wire.apis import APIS
 from kcluster.wire.bus.monitoring import LoggedRequest, ReadRequestLog, RequestLines, RequestOutcome
 from kcluster.wire.codec.fields import Message, Struct, fields_of
@@ -104,10 +104,10 @@ class RequestLog:
             is_fetch = _has_records_field(header.api.response_class)
             self._open[key] = _OpenLine(request, line, turn.now_ms, overdue_ms, is_fetch)
 
-    def refuse(self, header: RequestHeader, turn: Turn) -> None:
-        """Record a request whose connection is closed because of its API or its version."""
+    def refuse(self, header: RequestHeader, reason: str, turn: Turn) -> None:
+        """Record a request whose connection is closed before its body is decoded."""
         line = _new_line(header, {})
-        line.errors = [ErrorCode.UNSUPPORTED_VERSION.name]
+        line.errors = [reason]
         self._add_line(line, "closed", turn.now_ms, turn)
 
     def note_response(
@@ -116,13 +116,17 @@ class RequestLog:
         """Record the errors of a response, which may still wait for earlier responses."""
         if (entry := self._open.get((connection, header.correlation_id))) is None:
             return
-        codes = dict.fromkeys(code for code, _, _ in errors_in(response, {}))
+        errors = list(errors_in(response, self._state.image.topic_names))
+        codes = dict.fromkeys(code for code, _, _ in errors)
         entry.line.errors = list(map(error_name, codes))
         if entry.is_empty_fetch:
             has_records = any(value for _, kind, value in _values_in(response) if kind == RECORDS)
             entry.is_empty_fetch = not (codes or has_records)
             # A request of a fetch session need not name its topics.
             entry.line.names |= self._names_in(response)
+        if failed := [topic[:NAME_CHARACTERS_MAX] for _, topic, _ in errors if topic]:
+            topics = list(dict.fromkeys([*failed, *entry.line.names.get("topic", ())]))
+            entry.line.names["topic"] = topics[:NAMES_MAX] + ["..."] * (len(topics) > NAMES_MAX)
 
     def end(self, request: OpenRequest, turn: Turn) -> None:
         """Record that the response to a request is sent, or that it needs none."""

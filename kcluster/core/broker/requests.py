@@ -136,7 +136,7 @@ def _refuse(
     if connection.number >= 0 and isinstance(error, UnsupportedRequestError):
         connections.outcomes.record_unsupported(error.header, frame, turn)
         if connections.request_log is not None:
-            connections.request_log.refuse(error.header, turn)
+            connections.request_log.refuse(error.header, "UNSUPPORTED_VERSION", turn)
     connections.close(turn, connection)
 
 

@@ -21,6 +21,7 @@ from kcluster.wire.bus.monitoring import (
 )
 from kcluster.wire.codec.fields import fields_of, valid_versions
 from kcluster.wire.messages.heartbeat import HeartbeatRequest
+from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 from tests.support.core.broker.stage import Member, Stage, fetch, produce
 from tests.support.wire.samples import sample
 
@@ -63,6 +64,15 @@ def test_a_request_gets_a_line_with_its_errors_when_its_response_is_sent(stage: 
     assert (line.client_id, line.version, line.duration_ms) == ("test", 9, 40)
     assert follower.read() == [("Produce", ORDERS, ["NOT_LEADER_OR_FOLLOWER"], "")]
     assert leader.read() == []
+
+
+def test_topics_with_errors_come_first(stage: Stage) -> None:
+    reader = Reader(stage[1])
+    topics = [MetadataRequestTopic(name=name) for name in ("orders", "missing")]
+    stage[1].asks(MetadataRequest(topics=topics, allow_auto_topic_creation=False), 9)
+    stage.wait(1_000)
+    [(_, names, errors, _)] = reader.read()
+    assert (names, errors) == ({"topic": ["missing", "orders"]}, ["UNKNOWN_TOPIC_OR_PARTITION"])
 
 
 def test_a_waiting_request_and_a_closed_connection_get_lines(stage: Stage) -> None:

@@ -63,6 +63,11 @@ def test_lines_name_the_denial_and_no_secret(live_home: object, tmp_path: Path) 
         producer.produce("orders", b"secret-record")
         producer.flush(30)
         del producer
+        stranger = Producer({"bootstrap.servers": cluster.bootstrap, "client.id": "stranger"})
+        stranger.produce("orders", b"secret-record")
+        wait_for(r"client=stranger Metadata v\d+ unauthenticated connection closed")
+        stranger.purge()
+        del stranger
         text = wait_for(r" Produce v\d+ topic=orders TOPIC_AUTHORIZATION_FAILED \d+ ms$")
     assert re.search(
         r"^[\d:.]+ broker-1 client=kcluster CreateTopics v\d+ topic=orders ok ", text, re.M

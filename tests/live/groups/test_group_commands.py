@@ -177,7 +177,8 @@ def test_groups_are_listed_described_reset_and_deleted(cluster: LiveCluster, sta
     assert offsets() == [5, ends[1], 5]
     ok("group", "reset", group, "--to", "@-1h", "-c", "live")
     assert offsets() == [0, 0, 0]
-    ok("group", "reset", group, "--to", "1000000", "-c", "live")
+    beyond = kcluster("group", "reset", group, "--to", "1000000", "-c", "live")
+    assert (beyond.returncode, "is beyond the end" in beyond.stderr) == (0, True)
     assert offsets() == ends
     again = ("consume", topic, "-g", group, "-e", "-c", "live")
     ok("group", "reset", group, "--shift", "-1", "-c", "live")

@@ -47,6 +47,13 @@ def test_head_moves_a_group_on_only_by_a_count(cluster, topic, one, to_end, coun
     assert committed(cluster, topic) == 1
 
 
+def test_head_does_not_make_a_share_group_accept_unread_records(cluster, topic):
+    write(cluster, topic, *(b"%d" % number for number in range(100)))
+    line = "consume -b {0} {1} --share {1} --from start"
+    assert int(first_line(line, cluster, topic)) == 0
+    assert int(first_line(f"{line} -n 1", cluster, topic)) == 0
+
+
 @pytest.mark.extended
 def test_a_pipe_that_closes_while_the_script_waits_stops_its_commits(cluster, topic):
     write(cluster, topic, b"a")
