@@ -312,7 +312,7 @@ def test_errors_that_may_go_away_are_not_counted(broker: Member) -> None:
 def test_successful_responses_are_not_searched(
     broker: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.delattr(connections.Call, "record_errors")
+    monkeypatch.delattr(connections.Call, "record_response")
     broker.asks(produce(b"value"), 9)
     broker.asks(fetch(0), 12, correlation=8)
     assert [set(errors(response)) for response in broker.answers()] == [{0}, {0}]
