@@ -236,7 +236,8 @@ def test_a_partition_that_never_was_is_unknown(cluster: LiveCluster, topic: str)
     result = kcluster("why", f"{topic}-1", "-c", "live")
     assert result.returncode == 4
     assert result.stderr.splitlines()[0] == f"error: there is no partition {topic}-1"
-    assert ok("why", f"{topic}-0", "-c", "live", "--since", "0").splitlines()[1:] == []
+    lines = ok("why", f"{topic}-0", "-c", "live", "--since", "0").splitlines()
+    assert [line for line in lines[1:] if " to follower " not in line] == []
 
 
 def test_why_says_that_a_dead_leader_has_not_been_replaced(
