@@ -71,7 +71,7 @@ class ConsumeSession:
         self._due = time.monotonic()
         """When the next record may be printed, with `rate`."""
         self._count = 0
-        self._pipe = OutputPipe()
+        self.pipe = OutputPipe()
         self._missing: set[str] = set()
         """Topics that did not exist when the command began."""
         self._idle_at: float | None = time.monotonic() + IDLE_S
@@ -124,7 +124,7 @@ class ConsumeSession:
 
     def poll_and_print(self, consumer: Consumer, timeout_ms: int) -> list[ConsumerRecord]:
         """Print the records that arrive within this time, and return those to commit."""
-        self._pipe.check(consumer)
+        self.pipe.check(consumer)
         timeout_ms, left = self.next_poll_limits(timeout_ms)
         if left == 0:
             return consumer.poll(timeout_ms, max_records=0)
@@ -138,12 +138,12 @@ class ConsumeSession:
         finally:
             # The last records of -n are committed, so that `-n 1 | head -1` moves the group on.
             if records and not self.has_reached_limit:
-                self._pipe.check(consumer, after_write=True)
+                self.pipe.check(consumer, after_write=True)
         if self.grep is not None:
             self.grep.record_poll(len(records), sum(deleted.values()))
         if not records and self.is_idle_note_due:
             self._print_idle_note_at_end(consumer)
-        return [] if self._pipe.is_closed else records
+        return [] if self.pipe.is_closed else records
 
     def _print_idle_note_at_end(self, consumer: Consumer) -> None:
         if consumer.is_at_end and consumer.assignment and not self.exits_at_end:

@@ -10,7 +10,7 @@ from kcluster.cli.framework import output
 from kcluster.cli.framework.admin_access import open_admin
 from kcluster.cli.framework.signal_handlers import catch_interrupts
 from kcluster.cli.records.consume_session import WAIT_FOR_TOPIC, ConsumeSession
-from kcluster.cli.records.output_pipe import MEMBER_POLL_MS, OutputPipe
+from kcluster.cli.records.output_pipe import MEMBER_POLL_MS
 from kcluster.client.runners.driver import Transport
 from kcluster.client.share_consumer import ShareConsumer
 from kcluster.client_core.consumer_types import OffsetSpecType
@@ -95,7 +95,6 @@ def read_share_group(transport: Transport, session: ConsumeSession, group: str, 
         timeouts=WAIT_FOR_TOPIC,
     )
     acknowledge = getattr(consumer, ack)
-    pipe = OutputPipe()
     group_arguments = f"{shell_quote(group)}{session.at}"
     with catch_interrupts() as interrupted, consumer:
         while not interrupted.is_set() and not session.has_reached_limit:
@@ -110,7 +109,8 @@ def read_share_group(transport: Transport, session: ConsumeSession, group: str, 
                     raise UsageError(str(problem), problem.code.name, hint) from None
                 raise
             session.print_records(records)
-            if records and not session.has_reached_limit and pipe.has_lost_reader(after_write=True):
+            may_be_unread = records and not session.has_reached_limit
+            if may_be_unread and session.pipe.has_lost_reader(after_write=True):
                 break  # Closing releases the records, so the group delivers them again.
             for record in records:
                 acknowledge(record)

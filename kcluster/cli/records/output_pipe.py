@@ -1,4 +1,4 @@
-"""How `kcluster consume` and `kafka-console-consumer` notice that they are to stop."""
+"""This module tells `kcluster consume` and `kafka-console-consumer` that their pipe has closed."""
 
 from __future__ import annotations
 
