@@ -2,6 +2,7 @@
 
 partitions     ids of topics, `TopicPartition`, and the names of Kafka's internal topics
 process_ids    ids of the brokers and the other processes
+restart_kind   says how the previous process of a broker has ended
 entry_names    the names of our entries in a cluster's directory
 addresses      formats hosts and ports, and names the loopback interface
 group_members  names the members of groups for users

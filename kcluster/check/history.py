@@ -9,13 +9,14 @@ twice.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import Final, Literal
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.check.groups import GroupMemberHistory
 
-OK = "ok"
-FAIL = "fail"
-UNKNOWN = "info"
+OK: Final = "ok"
+FAIL: Final = "fail"
+UNKNOWN: Final = "info"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -32,7 +33,7 @@ class SentRecord:
     is_tombstone: bool = False
     """The record was sent without a value. It is checked by what the log holds of its key, because
     `value` is not in the log."""
-    outcome: str = UNKNOWN
+    outcome: Literal["ok", "fail", "info"] = UNKNOWN
     offset: int = -1
     """The offset in the acknowledgement; -1 when it has none."""
     error: str = ""

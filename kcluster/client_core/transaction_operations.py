@@ -53,7 +53,9 @@ DESCRIBES_AT_ONCE: Final = 10
 """How many DescribeTransactions requests are in flight. Thousands would time out while they wait
 for each other, and keep the brokers from serving other clients."""
 
-OPEN_STATES: Final = frozenset({"Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"})
+OPEN_STATES: Final[frozenset[r.TransactionState]] = frozenset(
+    {"Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"}
+)
 
 IdsByCoordinator = dict[int, list[str]]
 """Transactional ids by the broker id of their transaction coordinator."""
@@ -71,7 +73,7 @@ def transactions() -> Operation[list[r.TransactionListing]]:
     return _list_ids()
 
 
-def _list_ids(states: Iterable[str] = ()) -> Operation[list[r.TransactionListing]]:
+def _list_ids(states: Iterable[r.TransactionState] = ()) -> Operation[list[r.TransactionListing]]:
     """List the transactional ids in these states, or all."""
     request = lt.ListTransactionsRequest(state_filters=sorted(states))
     responses = yield from send_to_all_coordinators(TRANSACTIONS, request)
@@ -101,7 +103,7 @@ def describe_open_transactions() -> Operation[list[r.Transaction]]:
 
 
 def _locate_matching(
-    is_wanted: Callable[[r.TransactionListing], bool], states: Iterable[str] = ()
+    is_wanted: Callable[[r.TransactionListing], bool], states: Iterable[r.TransactionState] = ()
 ) -> Operation[IdsByCoordinator]:
     located: IdsByCoordinator = {}
     for listing in (yield from _list_ids(states)):

@@ -16,6 +16,7 @@ from kcluster.observe.build_status import request_metadata_image, request_snapsh
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.supervisor_client import find
 from kcluster.supervisor_client.control import BusClient, ControlClient
+from kcluster.wire.bus.servers import ProcessStateName
 
 
 class ProcessConnections:
@@ -64,7 +65,7 @@ class ProcessConnections:
         """Return the state of all brokers and partitions."""
         return request_snapshot(self.control, self.bus_client)
 
-    def ids_in_state(self, *states: str) -> list[int]:
+    def ids_in_state(self, *states: ProcessStateName) -> list[int]:
         """Return the ids of the processes that are in one of these states, such as "running"."""
         return [process.id for process in self.control.process_states() if process.state in states]
 

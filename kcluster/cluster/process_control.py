@@ -22,6 +22,7 @@ from kcluster.errors import ArgumentError, InvalidInput, TimedOut
 from kcluster.observe.failover_timeline import FailoverStep
 from kcluster.supervisor_client.process_commands import ProcessCommand
 from kcluster.wire.bus import control as c
+from kcluster.wire.bus.servers import ProcessStateName
 
 
 class KillOptions(RoleSelector, total=False):
@@ -128,7 +129,7 @@ def start_or_resume(
     broker: Brokers | None,
     more: Sequence[BrokerLike],
     role: RoleSelector,
-    states: Iterable[str],
+    states: Iterable[ProcessStateName],
     command: Callable[[list[int]], c.OrdinaryCommand],
 ) -> list[int]:
     """Send the command for the named processes, or else for all processes in these states."""
@@ -146,7 +147,7 @@ def resolve_processes(
     broker: Brokers | None,
     more: Sequence[BrokerLike],
     role: RoleSelector,
-    states: Iterable[str] = ("running",),
+    states: Iterable[ProcessStateName] = ("running",),
 ) -> list[int]:
     """Return the ids of the processes that the checked arguments of a method name. A follower has
     to be in one of these states."""
@@ -165,7 +166,7 @@ def _bus_addresses(connection: LocalConnection, brokers: Sequence[BrokerLike]) -
 
 
 def _process_with_role(
-    connection: LocalConnection, role: RoleSelector, states: Iterable[str]
+    connection: LocalConnection, role: RoleSelector, states: Iterable[ProcessStateName]
 ) -> int:
     if role.get("controller"):
         return COORDINATOR

@@ -14,6 +14,7 @@ import msgspec
 
 from kcluster.core.traces import AnyTrace, Trace
 from kcluster.wire.bus.events import ClusterEvent
+from kcluster.wire.bus.faults import FaultKind
 
 
 class SupervisorTrace(msgspec.Struct, frozen=True):
@@ -75,7 +76,7 @@ class Removed(SupervisorTrace, frozen=True):
 class FaultSet(SupervisorTrace, frozen=True):
     fault: int
     """The number of the fault."""
-    kind: str
+    kind: FaultKind
     target: str
     effect: str
     is_slow_disk: bool = False

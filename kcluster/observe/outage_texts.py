@@ -11,7 +11,7 @@ from typing import Final
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import duration_text, join_with_and, pluralize
 from kcluster.observe.event_traces import Died, FaultSet, Signalled, trace_of
-from kcluster.observe.outages import FirstWriteAfterElection, Outage, PartitionDowntimes
+from kcluster.observe.outages import FirstWriteAfterElection, Outage, OutageKind, PartitionDowntimes
 
 WIDTH: Final = 110
 """Facts that would make a sentence longer than this are left out, the least important first."""
@@ -29,7 +29,11 @@ FOLLOWS_NS: Final = 2 * 10**9
 """A first record counts as the effect of an event if it follows within this time. Clients wait for
 up to a second before they try again."""
 
-RETURNS: Final = {"paused": "it was resumed", "silent": "it was back", "fault": "the fault ended"}
+RETURNS: Final[dict[OutageKind, str]] = {
+    "paused": "it was resumed",
+    "silent": "it was back",
+    "fault": "the fault ended",
+}
 """The words for the event that ends an outage, for each kind of outage in which the old leader
 keeps its connections."""
 

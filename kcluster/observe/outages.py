@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple, TypeAlias
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
@@ -52,7 +52,10 @@ QUIET_MS: Final = 5_000
 """When the cluster is healthy, and no event has arrived for this long, all outages are over. It
 matters only after events were missed."""
 
-ENDED: Final = ("killed", "stopped")
+OutageKind: TypeAlias = Literal["killed", "stopped", "paused", "failed", "silent", "fault"]
+"""A process has failed if it ended by itself. A broker is silent if it sends no heartbeats."""
+
+ENDED: Final[tuple[OutageKind, ...]] = ("killed", "stopped")
 """Kinds of outages in which a command ends the process somewhat later."""
 
 OF_FAULTS: Final = (
@@ -112,10 +115,8 @@ class FirstWriteAfterElection(NamedTuple):
 
 
 class Outage:
-    def __init__(self, kind: str, begun: ClusterEvent) -> None:
+    def __init__(self, kind: OutageKind, begun: ClusterEvent) -> None:
         self.kind = kind
-        """killed, stopped, paused, failed (the process ended by itself), silent (the broker sent
-        no heartbeats) or fault."""
         self.begun = begun
         self.begun_ns = begun.monotonic_ns
         self.events = [begun]
@@ -293,7 +294,7 @@ class OutageTracker:
 
     # --- processes ------------------------------------------------------------------------
 
-    def _begin_or_extend(self, kind: str, event: ClusterEvent, begun_ns: int = 0) -> None:
+    def _begin_or_extend(self, kind: OutageKind, event: ClusterEvent, begun_ns: int = 0) -> None:
         """Start an outage for the event's process, or add the process to the last outage if that
         outage is of the same kind and has just begun."""
         id = event.broker
@@ -318,7 +319,7 @@ class OutageTracker:
             self._mark_recovered(before, id)
         self._outage_by_process[id] = last
 
-    def _begin_outage(self, kind: str, event: ClusterEvent) -> Outage:
+    def _begin_outage(self, kind: OutageKind, event: ClusterEvent) -> Outage:
         outage = Outage(kind, event)
         outage.written = self._busy_partitions()
         if len(self.recent) == OUTAGES_MAX:

@@ -12,6 +12,7 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterable, Sequence
 from operator import attrgetter
+from typing import Literal, TypeAlias
 
 import msgspec
 
@@ -60,13 +61,18 @@ BOOTED_NS = 60 * 10**9
 booted. Events of several processes may be out of order by less."""
 
 
+ChangeKind: TypeAlias = Literal[
+    "created", "deleted", "leader", "isr", "leads", "committed", "truncated", "reset", "lost",
+    "offline", "reassign", "gap", "ended",
+]  # fmt: skip
+
+
 class PartitionChange(msgspec.Struct, frozen=True, kw_only=True):
     seq: int
     at_ms: int
     """The wall-clock time of the change."""
-    kind: str
-    """created, deleted, leader, isr, leads, committed, truncated, reset, lost, offline or reassign;
-    gap where events are missing."""
+    kind: ChangeKind
+    """A gap is where events are missing, and "ended" is the earlier exit of a process."""
     text: str
     causes: list[str] = []
     """A chain with the nearest cause first. Empty for a change that needs no explanation."""
@@ -332,7 +338,7 @@ class _HistoryBuilder:
                 text = f"the log of broker {event.process} went offline"
                 self._add_change(event, "offline", text, trace.cause)
 
-    def _add_change(self, event: ClusterEvent, kind: str, text: str, *causes: str) -> None:
+    def _add_change(self, event: ClusterEvent, kind: ChangeKind, text: str, *causes: str) -> None:
         change = PartitionChange(
             seq=event.seq,
             at_ms=event.at_ms,

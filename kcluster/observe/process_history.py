@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kcluster.basics.process_ids import COORDINATOR
+from kcluster.basics.restart_kind import RestartKind
 from kcluster.basics.wording import duration_text
 from kcluster.core.traces import (
     BrokerFenced,
@@ -216,7 +217,7 @@ class ProcessHistories:
         registered = self.last_event(id, BrokerRegistered)
         if registered is None:
             return [f"broker {id} may have lost records", UNKNOWN]
-        if convert_event(registered, BrokerRegistered).restart != "lossy":
+        if convert_event(registered, BrokerRegistered).restart != RestartKind.LOSSY:
             return [f"broker {id} registered with a damaged or missing log"]
         first = f"broker {id} registered after a restart that may have lost records"
         died = self._last_exit(id)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 
@@ -60,7 +60,7 @@ class Reader(msgspec.Struct, frozen=True, kw_only=True):
     """The number of partitions of the topic, including those that the reader has not fetched."""
 
     @property
-    def state(self) -> str:
+    def state(self) -> Literal["connected", "disconnected"]:
         return "connected" if self.is_connected else "disconnected"
 
     @property

@@ -12,7 +12,7 @@ import sys
 import tomllib
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final
+from typing import Final, Literal, TypeAlias
 
 import msgspec
 
@@ -24,6 +24,8 @@ from kcluster.basics.release import describe_release
 from kcluster.processes.network.socket_directory import SOCKET_PATH_MAX, socket_parent_dirs
 from kcluster.world.descriptors import divide_descriptors, lowest_limit
 from kcluster.world.process_table import POLL_S
+
+DoctorVerdict: TypeAlias = Literal["ok", "warning", "wrong"]
 
 OK: Final = "ok"
 WARNING: Final = "warning"
@@ -45,8 +47,8 @@ class DoctorFinding(msgspec.Struct, frozen=True):
     """The result of one check."""
 
     check: str
-    verdict: str
-    """ok, warning (clusters run, but may fail later) or wrong."""
+    verdict: DoctorVerdict
+    """After a warning, clusters run, but may fail later."""
     text: str
     hint: str = ""
     """What the user can do about it."""
@@ -119,7 +121,7 @@ def check_extra_installed(name: str) -> DoctorFinding:
     extra = EXTRAS[name]
     # The command of uv removes the extras that it does not name, so each hint names all extras.
     finding = check_dependencies(list(extra.modules), *EXTRAS)
-    verdict = OK if finding.verdict == OK else WARNING
+    verdict: DoctorVerdict = OK if finding.verdict == OK else WARNING
     text = f"{name}, for {extra.purpose}: {finding.text}"
     return DoctorFinding("extra", verdict, text, finding.hint)
 

@@ -24,6 +24,7 @@ from random import Random
 from typing import Protocol
 
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
+from kcluster.basics.restart_kind import RestartKind
 from kcluster.core.metadata.offset_files import read_applied_offset
 from kcluster.core.traces import Trace
 from kcluster.core.turn import ConnectionClosed, Event, Files, StateMachine
@@ -49,8 +50,7 @@ class StateMachineArguments:
     incarnation: int
     files: Files
     random: Random
-    restart: str
-    """How the previous process ended: "clean", "crash" or "lossy"."""
+    restart: RestartKind
     settings: dict[str, str]
     brokers: int
     endpoint: str
@@ -110,7 +110,7 @@ class SimCluster:
         """Called with every trace."""
         self.starting_hooks: list[Callable[[SimProcess], None]] = []
         """Called with each new process before its first turn."""
-        self.ending_hooks: list[Callable[[SimProcess, str], None]] = []
+        self.ending_hooks: list[Callable[[SimProcess, ProcessStateName], None]] = []
         """Called with the next state of a process that ends, while its state machine exists."""
         self.ended_hooks: list[Callable[[SimProcess, str], None]] = []
         """Called after the end of a process, with the reason as the journal has it."""
@@ -253,7 +253,7 @@ class SimCluster:
         if process.is_alive:
             self._on_process_exit(process, KILLED)
         process.disk.lose_power(self.named_random(f"power {max(id, 0)} {self.scheduler.now_us}"))
-        process.restart = "lossy"
+        process.restart = RestartKind.LOSSY
 
     def pause(self, id: int) -> None:
         self.log_fault(f"pause {process_label(id)}")
@@ -369,10 +369,10 @@ class SimCluster:
         incarnation = process.incarnation
         reason = f"{state}: {error}" if error else state
         self.log_line(f"ended {process_label(id)} incarnation {incarnation}: {reason}")
-        restart = "clean" if state == STOPPED else "crash"
-        if process.restart == "lossy" and (id, incarnation) not in self.ready:
+        restart = RestartKind.CLEAN if state == STOPPED else RestartKind.CRASH
+        if process.restart == RestartKind.LOSSY and (id, incarnation) not in self.ready:
             # The lossy restart is not reported yet, so the next incarnation has to report it.
-            restart = "lossy"
+            restart = RestartKind.LOSSY
         has_crashed = id != COORDINATOR and state != STOPPED
         if has_crashed and self._random_silence.random() < self.silent_share:
             self.log_fault(f"the end of {process_label(id)} is silent")

@@ -10,6 +10,7 @@ from typing import Final
 
 from kcluster.basics.partitions import NO_LEADER
 from kcluster.basics.process_ids import COORDINATOR
+from kcluster.basics.restart_kind import RestartKind
 from kcluster.core.log import checkpoints, damage, leader_epochs, manifest, partition_metadata
 from kcluster.core.log.scan import checked_batches
 from kcluster.core.log.segment import LOG
@@ -45,7 +46,7 @@ Schedule = Callable[[int, Callable[[], None]], None]
 @dataclass(frozen=True, slots=True)
 class DiskCopy:
     files: dict[str, bytes]
-    restart: str
+    restart: RestartKind
     """How a broker that starts with these files takes its last process to have ended."""
 
 
@@ -68,12 +69,12 @@ class FileFaultInjector:
     def start_copying(self) -> None:
         """Copy the disks of the victims now, and whenever their processes end."""
         for id in self._victims:
-            self._copy_disk(self._cluster.processes[id], "crash")
+            self._copy_disk(self._cluster.processes[id], RestartKind.CRASH)
         self._cluster.ended_hooks.append(
             lambda process, _: self._copy_disk(process, process.restart)
         )
 
-    def _copy_disk(self, process: SimProcess, restart: str) -> None:
+    def _copy_disk(self, process: SimProcess, restart: RestartKind) -> None:
         if process.id in self._copies:
             files = {path: bytes(file.data) for path, file in process.disk.files.items()}
             self._copies[process.id].append(DiskCopy(files, restart))
@@ -163,7 +164,7 @@ class FileFaultInjector:
         process = cluster.processes[random.choice(self._victims)]
         copies = self._copies[process.id]
         # Few brokers stop cleanly, so these copies get a chance of their own.
-        clean_copies = [copy for copy in copies if copy.restart == "clean"] or copies
+        clean_copies = [copy for copy in copies if copy.restart == RestartKind.CLEAN] or copies
         earlier = random.choice(random.choice([copies, clean_copies]))
         for id in cluster.processes:
             cluster.kill(id)

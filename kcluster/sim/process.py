@@ -18,6 +18,7 @@ import msgspec
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
+from kcluster.basics.restart_kind import RestartKind
 from kcluster.core.broker.broker import BrokerCore
 from kcluster.core.controller.controller import ControllerCore
 from kcluster.core.metadata.image import ClusterImage
@@ -84,8 +85,8 @@ class SimProcess:
     session_timeout_ms: int
     state: ProcessStateName = STOPPED
     incarnation: int = 0
-    restart: str = "clean"
-    """How the last incarnation ended: "clean", "crash" or "lossy"."""
+    restart: RestartKind = RestartKind.CLEAN
+    """How the last incarnation ended."""
     core: StateMachine | None = None
     world: SimWorld | None = None
     sync_us: tuple[int, int] | None = None
@@ -216,9 +217,9 @@ class SimProcess:
             self.asked_since_gap.clear()
         self._schedule_turn()
 
-    def end_incarnation(self, state: ProcessStateName, restart: str) -> None:
+    def end_incarnation(self, state: ProcessStateName, restart: RestartKind) -> None:
         """Mark the process as exited with this `state`, and drop its state machine and inbox.
-        `restart` tells its next start how it ended: "clean", "crash" or "lossy"."""
+        `restart` tells its next start how it ended."""
         if self.world is not None:
             self.world.is_alive = False
         if self.state == RUNNING and self.scheduler.now_us - self._started_us >= REPAIR_MS * MS:

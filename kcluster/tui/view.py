@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import count
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Protocol
 
 import msgspec
 
@@ -29,7 +29,9 @@ from kcluster.observe.snapshot import (
     ClusterSnapshot,
     ExternalStatus,
     PartitionStatus,
+    ReplicaRole,
     ReplicaStatus,
+    ServerState,
 )
 from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui.keys import KeyBinding
@@ -74,7 +76,7 @@ EXTERNAL_LEVELS = ("main", "broker", "election", "isr", "topic", "group")
 
 NOT_MAIN = frozenset({"role", "log", "reader", "member"})
 
-DOWN = (*ENDED, "paused")
+DOWN: Final[tuple[ServerState, ...]] = (*ENDED, "paused")
 """The states from which the key `r` brings a process back."""
 
 COMMAND = "command"
@@ -178,7 +180,7 @@ class View:
         return self.external is not None
 
     @property
-    def cluster_kind(self) -> str:
+    def cluster_kind(self) -> Literal["external", "local"]:
         """Either "external" or "local": whether the cluster is known only through Kafka's requests,
         or is run by kcluster on this machine. `KeyBinding.only` uses the same values."""
         return "external" if self.is_external else "local"
@@ -232,7 +234,7 @@ class View:
         external = self.external_status
         return broker.state == "running" and (external is None or broker.id not in external.silent)
 
-    def role_of(self, replica: ReplicaStatus) -> str:
+    def role_of(self, replica: ReplicaStatus) -> ReplicaRole | Literal["paused"]:
         """Return the role of a replica, by what the TUI knows of its broker. The snapshot says
         "down" for a paused broker too, and Kafka calls the replicas of a dead broker offline."""
         if replica.broker in self._paused_ids:
@@ -440,10 +442,10 @@ class View:
         return f"broker {self.selected}" if self.selected != COORDINATOR else "the coordinator"
 
     @property
-    def selected_process_state(self) -> str:
+    def selected_process_state(self) -> ServerState | Literal[""]:
         return self.state_of(self.selected)
 
-    def state_of(self, id: int) -> str:
+    def state_of(self, id: int) -> ServerState | Literal[""]:
         """Return the state of a broker, or of COORDINATOR."""
         for broker in self.brokers:
             if broker.id == id:

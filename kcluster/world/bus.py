@@ -43,6 +43,7 @@ from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
 from kcluster.core.turn import Buffer, Event, MessageReceived, OutgoingMessage
 from kcluster.wire.bus.faults import ClientFault, LinkFault, SetFaults
 from kcluster.wire.bus.servers import (
+    ALIVE_STATES,
     CLIENT_REQUESTS,
     DECODER,
     JOINED,
@@ -87,7 +88,6 @@ HANDSHAKE_MS = 3000
 IDENTITIES_KEPT = 256
 """More than there are processes in a cluster."""
 
-ALIVE = ("starting", "running", "paused")
 
 _recv: Final[Callable[..., Any]] = Raw.recv
 _send: Final[Callable[..., Any]] = Raw.send
@@ -237,7 +237,7 @@ class Bus:
             known = self._peers.get(id)
             if known is not None and known.incarnation > process.incarnation:
                 continue
-            if process.state not in ALIVE or not process.endpoint:
+            if process.state not in ALIVE_STATES or not process.endpoint:
                 if known is not None:
                     self._disconnect_peer(known)
                 self._peers[id] = _Peer(process.incarnation, process.endpoint, None)

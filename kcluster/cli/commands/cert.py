@@ -15,6 +15,7 @@ from kcluster.cli.framework.traits import traits
 from kcluster.errors import InvalidInput, UsageError
 
 if TYPE_CHECKING:
+    from kcluster.processes.datadir.certificates import CertificateKind
     from kcluster.supervisor_client.cluster_file import ClusterFile
 
 app = typer.Typer(
@@ -69,7 +70,7 @@ def good(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
     _replace_broker_certificate("good", cluster)
 
 
-def _replace_broker_certificate(kind: str, cluster: str) -> None:
+def _replace_broker_certificate(kind: CertificateKind, cluster: str) -> None:
     from kcluster.processes.datadir import certificates
     from kcluster.supervisor_client.find import running_cluster
 
@@ -120,7 +121,7 @@ def show(
         expires_ms = info.expires_s * 1000
 
     def print_text() -> None:
-        certificate = certificates.KINDS[kind] if info else "one of your own"
+        certificate = certificates.KINDS[info.kind] if info else "one of your own"
         output.print_line(f"brokers   show {certificate}")
         if info is not None:
             output.print_line(f"hosts     {', '.join(info.hosts)}")

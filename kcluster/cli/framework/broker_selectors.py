@@ -16,6 +16,7 @@ from kcluster.cli.framework.parameters import argument, shared_option
 from kcluster.cli.framework.traits import traits_of
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.supervisor_client.control import ControlClient
+from kcluster.wire.bus.servers import ProcessStateName
 
 if TYPE_CHECKING:
     from kcluster.cluster.process_connections import ProcessConnections
@@ -88,7 +89,9 @@ class BrokerSelection:
         example = f"kcluster {self.command} {option} orders-0"
         return None if text is None else parse_partition(text, example)
 
-    def named_ids(self, connections: ProcessConnections, states: Sequence[str]) -> list[int]:
+    def named_ids(
+        self, connections: ProcessConnections, states: Sequence[ProcessStateName]
+    ) -> list[int]:
         """Return the selected processes, without those of --random and --leader-of.
 
         `states` are those of the brokers on which the command has an effect. --followers-of takes
@@ -108,7 +111,9 @@ class BrokerSelection:
             )
         return list(dict.fromkeys(ids))
 
-    def resolve(self, connections: ProcessConnections, states: Sequence[str]) -> list[int]:
+    def resolve(
+        self, connections: ProcessConnections, states: Sequence[ProcessStateName]
+    ) -> list[int]:
         """Return all selected processes. --random chooses among the brokers in these states."""
         from kcluster.cluster import process_lookup
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal, TypeAlias
 
 from kcluster.basics import quantities
 from kcluster.basics.command_hints import shell_quote
@@ -28,9 +28,13 @@ TIME_UNITS = {"seconds": "s", "minutes": "m", "hours": "h", "days": "d"}
 """Last words of names such as `log.retention.hours`, and their units in a duration."""
 
 
-def print_configs(kind: str, name: str, configs: Iterable[Config], output_format: Format) -> None:
-    """Print the configs of a topic or a group, each with its source. `kind` is "topic" or
-    "group"."""
+ResourceKind: TypeAlias = Literal["topic", "broker", "group"]
+
+
+def print_configs(
+    kind: ResourceKind, name: str, configs: Iterable[Config], output_format: Format
+) -> None:
+    """Print the configs of a topic or a group, each with its source."""
     rows = [
         {
             "name": config.name,
@@ -50,7 +54,7 @@ def print_configs(kind: str, name: str, configs: Iterable[Config], output_format
 
 
 def alter_configs(
-    admin: Admin, kind: str, name: str, pairs: Mapping[str, str], removed: Sequence[str]
+    admin: Admin, kind: ResourceKind, name: str, pairs: Mapping[str, str], removed: Sequence[str]
 ) -> None:
     """Change the settings of a topic or a group.
 
@@ -70,7 +74,7 @@ def format_config_options(pairs: Mapping[str, str]) -> str:
 
 
 def corrected_options(
-    kind: str, pairs: Mapping[str, str], removed: Sequence[str], error: ApiError
+    kind: ResourceKind, pairs: Mapping[str, str], removed: Sequence[str], error: ApiError
 ) -> str:
     """Return the options for a hint after `error`, with the invalid settings corrected.
 
@@ -90,7 +94,7 @@ def corrected_options(
     )
 
 
-def _config_definitions(kind: str) -> Mapping[str, ConfigKey]:
+def _config_definitions(kind: ResourceKind) -> Mapping[str, ConfigKey]:
     from kcluster.config.groups import GROUP_SETTINGS
     from kcluster.config.topics import TOPIC_SETTINGS
 

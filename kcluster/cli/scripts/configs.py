@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, Literal, TypeAlias
 
 from kcluster.cli.framework import output
 from kcluster.cli.scripts.clients import (
@@ -22,7 +22,9 @@ from kcluster.config import INT_MAX
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import ApiError, InvalidInput, NotFound
 
-KINDS: Final = {"topics": "topic", "brokers": "broker"}
+EntityKind: TypeAlias = Literal["topic", "broker"]
+
+KINDS: Final[dict[str, EntityKind]] = {"topics": "topic", "brokers": "broker"}
 """The entity types, each with its name in `Admin.configs`."""
 
 DEFAULT: Final = ""
@@ -57,7 +59,7 @@ OUTSIDE_BRACKETS: Final = r"(?=[^\]]*(?:\[|\Z))"
 
 @dataclass(frozen=True, slots=True)
 class _Entity:
-    kind: str
+    kind: EntityKind
     name: str | None
     """None stands for each topic or each broker."""
 
@@ -150,7 +152,7 @@ def parse_configs(text: str) -> dict[str, str]:
 
 
 def _warn_of_configs_without_effect(
-    admin: Admin, name: str, kind: str, changed: Collection[str]
+    admin: Admin, name: str, kind: EntityKind, changed: Collection[str]
 ) -> None:
     # The change is done, and a user who may alter configs need not be allowed to describe them.
     with suppress(ApiError):
@@ -174,13 +176,13 @@ def _describe(arguments: Arguments, entity: _Entity) -> None:
             _print_configs(admin, name, entity.kind, with_all=with_all)
 
 
-def _existing_names(admin: Admin, kind: str) -> list[str]:
+def _existing_names(admin: Admin, kind: EntityKind) -> list[str]:
     if kind == "topic":
         return [topic.name for topic in admin.topics(internal=True)]
     return [*map(str, admin.broker_ids()), DEFAULT]
 
 
-def _print_configs(admin: Admin, name: str, kind: str, *, with_all: bool) -> None:
+def _print_configs(admin: Admin, name: str, kind: EntityKind, *, with_all: bool) -> None:
     if name == DEFAULT:
         output.print_line("Default configs for brokers in the cluster are:")
     else:

@@ -27,7 +27,7 @@ from kcluster.cli.scripts.script import Arguments, MissingOption, Option, Script
 from kcluster.client.admin import Admin
 from kcluster.client_core.classic_membership import CLASSIC, CONSUMER
 from kcluster.client_core.group_operations import DEAD, try_delete_groups
-from kcluster.client_core.results import Group, GroupListing
+from kcluster.client_core.results import Group, GroupListing, GroupState
 from kcluster.errors import InvalidInput, KclusterError, NotFound
 from kcluster.wire.consumer_protocol import PROTOCOL_TYPE
 
@@ -37,8 +37,13 @@ TYPES: Final = (CLASSIC, CONSUMER)
 PROTOCOL_TYPES: Final = ("", PROTOCOL_TYPE)
 """A group that has only committed offsets, and never had a member, has no protocol type."""
 
-REBALANCING: Final = ("PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling")
-STATES: Final = ("Stable", "Empty", DEAD, *REBALANCING)
+REBALANCING: Final[tuple[GroupState, ...]] = (
+    "PreparingRebalance",
+    "CompletingRebalance",
+    "Assigning",
+    "Reconciling",
+)
+STATES: Final[tuple[GroupState, ...]] = ("Stable", "Empty", DEAD, *REBALANCING)
 
 RESET_OPTIONS: Final = (*TARGETS, "--all-topics", "--execute", "--export")
 

@@ -23,6 +23,7 @@ from kcluster.client.transport.wakeup import Wakeup
 from kcluster.client_core.exchange import broker_of_connection
 from kcluster.supervisor_client.control import SupervisorSuspended, ZmqContextWithoutFinalizer
 from kcluster.wire.bus import servers as bus
+from kcluster.wire.bus.servers import ProcessStateName
 
 REFRESH_MS = 50
 """The shortest time between two requests for the states of the brokers."""
@@ -58,7 +59,7 @@ class BusTransport:
         self._context = ZmqContextWithoutFinalizer()
         self._poller = zmq.Poller()
         self._endpoints: dict[int, bus.ProcessState] = {}
-        self._states: dict[int, str] = {}
+        self._states: dict[int, ProcessStateName] = {}
         """The last known state of each broker: running, paused, killed and so on."""
         self._open: dict[int, _BusConnection] = {}
         self._by_socket: dict[zmq.Socket[bytes], _BusConnection] = {}

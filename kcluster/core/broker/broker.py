@@ -149,7 +149,7 @@ class BrokerCore:
             host=host,
             port=port,
             endpoint=endpoint,
-            restart=restart,
+            restart=self._restart,
             logs=[],
             rack=rack,
             follows_silent_end=follows_silent_end,

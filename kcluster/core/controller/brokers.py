@@ -26,16 +26,14 @@ from collections.abc import Collection, Sequence
 import msgspec
 
 from kcluster.basics.addresses import format_address
+from kcluster.basics.restart_kind import RestartKind
 from kcluster.config import Settings
 from kcluster.core.controller.decision import MetadataDecision
 from kcluster.core.controller.partitions import PartitionControl
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.traces import BrokerFenced, BrokerRegistered, BrokerUnfenced, ControllerCause
-from kcluster.wire.bus.servers import Heartbeat, ProcessState, Register
-
-RUNNING_STATES = ("starting", "running", "paused")
-"""States of a process that has not exited."""
+from kcluster.wire.bus.servers import ALIVE_STATES, Heartbeat, ProcessState, Register
 
 
 class BrokerSession(msgspec.Struct, kw_only=True):
@@ -137,7 +135,7 @@ class BrokerSessions:
 
     def _has_exited(self, id: int) -> bool:
         process = self._announced.get(id)
-        return process is not None and process.state not in RUNNING_STATES
+        return process is not None and process.state not in ALIVE_STATES
 
     def _is_running_or_starting(self, id: int) -> bool:
         """Whether the broker is running or starting, according to the supervisor or to its own
@@ -145,7 +143,7 @@ class BrokerSessions:
         process = self._announced.get(id)
         session = self.sessions.get(id)
         has_session = session is not None and not session.is_silent
-        return has_session or (process is not None and process.state in RUNNING_STATES)
+        return has_session or (process is not None and process.state in ALIVE_STATES)
 
     def _is_process_starting(self, id: int) -> bool:
         """Whether a fenced broker may be about to return. The supervisor's notice may be late."""
@@ -210,18 +208,18 @@ class BrokerSessions:
         broker_epoch = decision.next_offset
         location = message.host, message.port, message.endpoint, message.rack
         decision.add(r.BrokerRegistered(id, broker_epoch, message.incarnation, *location))
-        decision.add_trace(BrokerRegistered(id, broker_epoch, message.restart))
+        decision.add_trace(BrokerRegistered(id, broker_epoch, str(message.restart)))
         self.partitions.on_broker_registered(id, message.logs)
         # KIP-966: a clean shutdown counts only if it has ended the broker's last registration.
         has_old_files = (
             registration is not None
-            and message.restart == "clean"
+            and message.restart == RestartKind.CLEAN
             and message.previous_broker_epoch not in (-1, registration.broker_epoch)
         )
         self.partitions.on_data_lost(
             decision,
             id,
-            all_partitions=message.restart == "lossy" or has_old_files,
+            all_partitions=message.restart == RestartKind.LOSSY or has_old_files,
             cause=ControllerCause.OLD_FILES if has_old_files else ControllerCause.RECORDS_LOST,
         )
         self.sessions[id] = BrokerSession(
@@ -360,7 +358,7 @@ class BrokerSessions:
         self._announced = {process.id: process for process in processes}
         ended = []
         for process in sorted(processes, key=lambda process: process.id):
-            is_living = process.state in RUNNING_STATES
+            is_living = process.state in ALIVE_STATES
             last_ended = process.incarnation - (1 if is_living else 0)
             broker = self.image.brokers.get(process.id)
             if broker is None or process.has_silent_end:

@@ -31,6 +31,7 @@ Based on KIP-966, KIP-497 (partition epoch) and KIP-841 (fenced replicas).
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
+from typing import Literal, TypeAlias
 
 import msgspec
 
@@ -57,11 +58,14 @@ class ElectionRules(msgspec.Struct, frozen=True):
     to register: a partition that loses its leader then gets no new one yet."""
 
 
+ElectionSource: TypeAlias = Literal["", "isr", "elr", "unclean", "lossy", "preferred", "none"]
+"""How a leader was chosen. "none" means that the partition has lost its leader; empty, that the
+leader has not changed."""
+
+
 class ElectionResult(msgspec.Struct, frozen=True):
     state: PartitionChanged
-    elected_from: str
-    """How the leader was chosen: isr, elr, unclean, lossy or preferred. "none" means that the
-    partition has lost its leader; empty, that the leader has not changed."""
+    elected_from: ElectionSource
     has_completed: bool = False
     """Whether this completes a reassignment."""
 
@@ -96,7 +100,7 @@ def next_partition_state(
     min_isr = min(rules.min_isr, len(replicas))
     elr, last_known_elr = _compute_elr(state, replicas, new_isr, min_isr, untrusted)
     leader = state.leader
-    elected_from = ""
+    elected_from: ElectionSource = ""
     is_under_replicated = len(new_isr) < len(replicas)
     recovering = state.recovering and is_under_replicated
     if leader not in new_isr or leader == resigned:
@@ -194,7 +198,7 @@ def _elect_leader(
     elr: list[int],
     last_known_elr: list[int],
     rules: ElectionRules,
-) -> tuple[int, str]:
+) -> tuple[int, ElectionSource]:
     for id in isr:
         if rules.can_lead(id):
             return id, "isr"

@@ -18,6 +18,6 @@ files:
     compaction/                         keep the last record of each key
     recovery/                           open a log after a restart, and repair it
     manifest                            what the other files have to contain
-    restart_kind, damage                how the last process ended; marks of damaged logs
+    damage                              marks of damaged logs
     checkpoints, partition_metadata     Kafka's small files beside the segments
 """

@@ -13,13 +13,13 @@ from __future__ import annotations
 
 import msgspec
 
+from kcluster.basics.restart_kind import RestartKind
 from kcluster.core.log import reading, retention, timestamps, truncation, write_times
 from kcluster.core.log.follower_validation import check_pushed_batches
 from kcluster.core.log.log_state import LogState, StagedAppend
 from kcluster.core.log.producers import SEQUENCE_MASK
 from kcluster.core.log.reading import ReadResult
 from kcluster.core.log.recovery.recovery import LogRecovery
-from kcluster.core.log.restart_kind import RestartKind
 from kcluster.core.log.transaction_index import AbortedTransaction
 from kcluster.core.log.validation import validate_batch
 from kcluster.core.turn import Append, Buffer, Turn

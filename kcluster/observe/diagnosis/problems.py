@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
 
 import msgspec
 
@@ -22,8 +23,9 @@ from kcluster.observe.snapshot import (
 )
 from kcluster.supervisor_client.process_commands import process_names
 from kcluster.wire.bus.monitoring import STALL_MS
+from kcluster.wire.bus.servers import ProcessStateName
 
-ENDED = ("stopped", "killed", "failed")
+ENDED: Final[tuple[ProcessStateName, ...]] = ("stopped", "killed", "failed")
 """The states of processes that can be started."""
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, Literal
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import join_truncated, pluralize
@@ -21,7 +21,7 @@ from kcluster.client_core.group_descriptions import (
     group_from_description,
     parse_listings,
 )
-from kcluster.client_core.results import SHARE, Group, GroupListing
+from kcluster.client_core.results import SHARE, Group, GroupListing, GroupState
 from kcluster.errors import DENIALS
 from kcluster.observe.remote.query import (
     REFUSED_MS,
@@ -44,8 +44,8 @@ NAMED_MAX: Final = 3
 """The largest number of members or partitions that the text of an event lists by name. The others
 are only counted."""
 
-EMPTY: Final = frozenset({"Empty", "Dead"})
-SETTLED: Final = EMPTY | {"Stable"}
+EMPTY: Final[frozenset[GroupState]] = frozenset({"Empty", "Dead"})
+SETTLED: Final[frozenset[GroupState]] = frozenset({*EMPTY, "Stable"})
 
 
 @dataclass(slots=True)
@@ -61,7 +61,7 @@ class _PolledGroup:
     members: list[_PolledMember] | None
     """The members in the last settled state. None when the group existed before the first poll of
     its broker, and has not been described yet."""
-    state: str = ""
+    state: GroupState | Literal[""] = ""
     listed_ms: int = 0
     described_ms: int = 0
     hidden_until_ms: int = 0
@@ -152,7 +152,7 @@ class GroupPoller:
         id: int,
         name: str,
         code: int,
-        new_state: str,
+        new_state: GroupState | Literal[""],
         members: list[_PolledMember],
     ) -> None:
         group = self._groups.get(name)

@@ -29,7 +29,11 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from kcluster.processes.datadir.certificates import DESCRIPTION, BrokerCertificateInfo
+from kcluster.processes.datadir.certificates import (
+    DESCRIPTION,
+    BrokerCertificateInfo,
+    CertificateKind,
+)
 from kcluster.processes.datadir.small_files import write_secret
 from kcluster.wire.certificate_names import subject_of
 
@@ -53,7 +57,11 @@ CertificateAndKey = tuple[x509.Certificate, ec.EllipticCurvePrivateKey]
 
 
 def issue_for_brokers(
-    directory: Path, hosts: Sequence[str], kind: str = "good", *, addresses: Sequence[str] = ()
+    directory: Path,
+    hosts: Sequence[str],
+    kind: CertificateKind = "good",
+    *,
+    addresses: Sequence[str] = (),
 ) -> None:
     """Replace the certificate of the brokers by a certificate of this `kind`
     (`certificates.KINDS`), and create the CA if there is none. The name of this machine is added to

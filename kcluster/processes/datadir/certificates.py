@@ -20,7 +20,7 @@ import subprocess
 import time
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 import msgspec
 
@@ -31,7 +31,9 @@ from kcluster.supervisor_client.listener_options import WILDCARDS
 if TYPE_CHECKING:
     from kcluster.supervisor_client.cluster_file import ClusterFile
 
-KINDS: Final = {
+CertificateKind: TypeAlias = Literal["good", "expired", "wrong-host", "other-ca"]
+
+KINDS: Final[dict[CertificateKind, str]] = {
     "good": "a certificate that clients accept",
     "expired": "a certificate that was valid until yesterday",
     "wrong-host": "a certificate for another host",
@@ -66,8 +68,7 @@ class BrokerCertificateInfo(msgspec.Struct, frozen=True):
     `cryptography`. A certificate that the user has supplied has no such description, and is never
     replaced."""
 
-    kind: str
-    """One of `KINDS`."""
+    kind: CertificateKind
     hosts: list[str]
     expires_s: int
     """In seconds since 1970."""

@@ -9,6 +9,7 @@ from random import Random
 
 from kcluster.basics import open_files
 from kcluster.basics.addresses import format_address
+from kcluster.basics.restart_kind import RestartKind
 from kcluster.config import LONG_MAX, Settings
 from kcluster.core.broker.broker import BrokerCore
 from kcluster.core.turn import Turn
@@ -89,7 +90,7 @@ def run(arguments: ServerArguments) -> int:
         else:
             runtime.loop.call_later(REGISTRATION_POLL_S, clear_lossy_mark_once_registered)
 
-    if restart == "lossy":
+    if restart == RestartKind.LOSSY:
         runtime.loop.call_later(REGISTRATION_POLL_S, clear_lossy_mark_once_registered)
 
     def start_and_recover_logs(turn: Turn) -> None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from kcluster.basics.entry_names import Entry
+from kcluster.basics.restart_kind import RestartKind
 from kcluster.processes.datadir.small_files import replace_file
 from kcluster.supervisor_client.entries import own_names
 
@@ -22,10 +23,9 @@ BOOT_ID_FILE = ".kcluster_boot_id"
 _LOSSY = "\nlossy"
 
 
-def detect_restart_kind(directory: Path, boot_id: str) -> str:
-    """Return how the broker last stopped: "clean", "crash" (only the process died) or "lossy"
-    (unsynced data may be lost). Call it once at each start, while the directory is locked. The
-    broker removes the marker before it writes anything else.
+def detect_restart_kind(directory: Path, boot_id: str) -> RestartKind:
+    """Return how the broker last stopped. Call it once at each start, while the directory is
+    locked. The broker removes the marker before it writes anything else.
 
     The result stays lossy at further starts until `clear_lossy_mark` is called. Otherwise a broker
     that ends before it has registered would be trusted at its next start (INV-11)."""
@@ -36,12 +36,12 @@ def detect_restart_kind(directory: Path, boot_id: str) -> str:
     except FileNotFoundError:
         last_boot_id = ""
     if marker.exists() or not (last_boot_id or own_names(directory, Entry.ANY_PARTITION)):
-        kind = "clean"
+        kind = RestartKind.CLEAN
     else:
         # Without a boot id, nobody knows whether the machine has booted.
         is_same_boot = bool(boot_id) and last_boot_id == boot_id
-        kind = "crash" if is_same_boot else "lossy"
-    new_content = boot_id + _LOSSY if kind == "lossy" else boot_id
+        kind = RestartKind.CRASH if is_same_boot else RestartKind.LOSSY
+    new_content = boot_id + _LOSSY if kind == RestartKind.LOSSY else boot_id
     if last_boot_id != new_content:
         # Sync the boot file before the broker writes anything. Otherwise a power failure could
         # later look like a crash of the process.

@@ -16,6 +16,7 @@ from kcluster.errors import InvalidInput, UsageError
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.clock_moves import MoveClock
 from kcluster.wire.bus.events import ClusterEvent
+from kcluster.wire.bus.servers import ProcessStateName
 
 if TYPE_CHECKING:
     from kcluster.processes.supervisor.supervisor import Supervisor
@@ -27,7 +28,7 @@ RETRY_MS: Final = 200
 """The interval at which `MoveClock` is sent again, because it may be lost."""
 
 
-ALIVE: Final = ("starting", "running")
+ALIVE: Final[tuple[ProcessStateName, ...]] = ("starting", "running")
 """The states in which the coordinator will respond."""
 
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
-from typing import Final
+from typing import Final, cast
 
 import msgspec
 
@@ -29,6 +29,7 @@ from kcluster.wire.bus.faults import (
     ClientFault,
     DiskFault,
     Fault,
+    FaultKind,
     FaultStruck,
     LinkFault,
     SetFaults,
@@ -110,7 +111,7 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
         begun_ms = wall_ms()
         active_fault = ActiveFault(
             number=number,
-            kind=str(fault.__struct_config__.tag),
+            kind=cast("FaultKind", fault.__struct_config__.tag),
             target=fault.target_text,
             effect=fault.effect_text,
             since_ms=begun_ms,

@@ -12,11 +12,18 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from decimal import Decimal
-from typing import Any, Final
+from typing import Any, Final, Literal, TypeAlias
 
 from kcluster.registry.formats.schema import DEPTH_MAX, InvalidSchema
 
-PRIMITIVES: Final = ("null", "boolean", "int", "long", "float", "double", "bytes", "string")
+AvroKind: TypeAlias = Literal[
+    "", "null", "boolean", "int", "long", "float", "double", "bytes", "string", "record", "enum",
+    "fixed", "array", "map", "union",
+]  # fmt: skip
+
+PRIMITIVES: Final[tuple[AvroKind, ...]] = (
+    "null", "boolean", "int", "long", "float", "double", "bytes", "string",
+)  # fmt: skip
 NAMED: Final = ("record", "error", "enum", "fixed")
 INTEGERS: Final = {"int": range(-(2**31), 2**31), "long": range(-(2**63), 2**63)}
 
@@ -38,9 +45,8 @@ _STRING_OR_COMMENT: Final = re.compile(r'("(?:[^"\\]++|\\.)*+"?)|//[^\n\r]*|/\*.
 
 @dataclass(eq=False, slots=True, repr=False, kw_only=True)
 class AvroType:
-    kind: str
-    """A primitive type, "record", "enum", "fixed", "array", "map" or "union". It is empty for a
-    name that is used and not yet defined."""
+    kind: AvroKind
+    """The kind is empty for a name that is used and not yet defined."""
     name: str = ""
     """The full name of a record, an enum or a fixed."""
     is_error: bool = False
@@ -201,7 +207,7 @@ class AvroParser:
         return AvroType(kind="union", inner=list(branches.values()))
 
     def _define_named_type(
-        self, tree: dict[str, Any], kind: str, space: str, place: str
+        self, tree: dict[str, Any], kind: AvroKind | Literal["error"], space: str, place: str
     ) -> AvroType:
         namespace = _optional_string(tree, "namespace")
         declared_name = _required_attribute(tree, "name", str, place)

@@ -14,6 +14,7 @@ from dataclasses import replace
 
 from kcluster.basics.partitions import READ_COMMITTED, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
+from kcluster.basics.restart_kind import RestartKind
 from kcluster.check.deletions import ANY_SIZE, DeletionChecker, segments_below_start
 from kcluster.check.invariants import BatchReader, InvariantChecker
 from kcluster.check.observations import (
@@ -222,7 +223,7 @@ class ClusterObserver:
             tracked_partition.committed,
             process.wall_ms,
             is_in_isr_or_elr=state is not None and process.id in (*state.isr, *state.elr),
-            has_lost_data=process.restart == "lossy" or process.was_damaged,
+            has_lost_data=process.restart == RestartKind.LOSSY or process.was_damaged,
             clock=self._most_advanced_clock(),
         )
 

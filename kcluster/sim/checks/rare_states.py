@@ -16,6 +16,7 @@ from kcluster.sim.checks.cluster_observer import ClusterObserver, produce_partit
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.process import FAILED, STOPPED, SimProcess
 from kcluster.wire.bus import servers as bus
+from kcluster.wire.bus.servers import ProcessStateName
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.fetch import FetchRequest, FetchResponse, FetchTopic, PartitionData
 from kcluster.wire.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
@@ -184,7 +185,7 @@ class RareStateCounter:
             self.reached[_RETURNS[process.restart]] += 1
             self.reached["silent return"] += process.id in self._cluster.silent
 
-    def _on_process_exit(self, process: SimProcess, state: str) -> None:
+    def _on_process_exit(self, process: SimProcess, state: ProcessStateName) -> None:
         if process.id == COORDINATOR:
             log = process.controller.log
             self.reached["unsynced coordinator died"] += log.committed_offset < log.end_offset

@@ -19,6 +19,7 @@ from collections.abc import Mapping, Sequence
 
 from kcluster.basics.partitions import READ_COMMITTED, TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
+from kcluster.basics.restart_kind import RestartKind
 from kcluster.check.elections import ControllerChecker, ProposedIsr
 from kcluster.check.observations import InvariantViolated, require
 from kcluster.core.broker.broker import BrokerCore
@@ -440,6 +441,6 @@ def _queued_responses(connections: ClientConnections) -> set[RequestId]:
 
 
 def _intact_logs(registration: bus.Register) -> set[tuple[bytes, int]]:
-    if registration.restart == "lossy":
+    if registration.restart == RestartKind.LOSSY:
         return set()
     return {(log.topic_id, log.partition) for log in registration.logs if not log.is_damaged}

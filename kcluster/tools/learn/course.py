@@ -30,6 +30,7 @@ from kcluster.tools.learn.lesson import Lesson, LessonStep, ValidatedLesson
 from kcluster.tools.learn.placeholders import fill_in_command, fill_placeholders
 from kcluster.tools.learn.progress import CourseProgress
 from kcluster.wire.bus.events import ClusterEvent
+from kcluster.wire.bus.servers import ALIVE_STATES
 
 SLOW_NS: Final = 20_000_000_000
 """A step that is not done so long after its commands were started needs advice. A group needs about
@@ -159,7 +160,7 @@ class LessonCourse:
         states = {broker.state for broker in snapshot.brokers}
         if snapshot.faults or "paused" in states:
             commands.append("heal")
-        if states - {"running", "starting", "paused"}:
+        if states.difference(ALIVE_STATES):
             commands.append("start-broker --all")
         if existing:
             commands.append(f"topic delete {' '.join(existing)}")

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from kcluster.basics.group_members import CONNECT_PROTOCOL_TYPE
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client_core import results
-from kcluster.client_core.results import Group, GroupListing, GroupMember
+from kcluster.client_core.results import Group, GroupListing, GroupMember, GroupState
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
 from kcluster.tui.groups.lag_history import NOBODY_READS, CatchUpEstimate, LagHistory
 from kcluster.tui.widgets.names import Names
@@ -50,7 +50,7 @@ class WatchedGroup:
     history: LagHistory = field(default_factory=LagHistory)
     described: Group | None = None
     """The group's description with its members, or None until it has been fetched."""
-    state: str = ""
+    state: GroupState | Literal[""] = ""
     rebalances_since_ms: int | None = None
     """When the current rebalance was first seen, or None if the group is not rebalancing."""
     topics: set[str] = field(default_factory=set)

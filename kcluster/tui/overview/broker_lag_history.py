@@ -7,7 +7,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
-from kcluster.observe.snapshot import BrokerStatus
+from kcluster.observe.snapshot import BrokerStatus, ServerState
 from kcluster.tui.widgets.trends import Trend, trend_between
 
 SECONDS_MAX = 300
@@ -41,7 +41,7 @@ class BrokerLagHistory:
     _lags: dict[int, int] = field(default_factory=dict)
     """The last lag in each second of the wall clock, oldest first."""
     _second: int = 0
-    _state: str = ""
+    _state: ServerState | Literal[""] = ""
     _incarnation: int = 0
 
     def update(self, broker: BrokerStatus, at_ms: int) -> None:

@@ -17,7 +17,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
+from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus, ServerState
 from kcluster.tui.partitions.log_history import NOTHING, LogHistory, LogTruncation
 from kcluster.tui.partitions.offset_axis import OffsetAxis, newest_axis, whole_log_axis
 from kcluster.tui.widgets import figures
@@ -152,7 +152,7 @@ def draw_log_diagram(
     symbols: Symbols,
     history: LogHistory = NOTHING,
     *,
-    states: Mapping[int, str] | None = None,
+    states: Mapping[int, ServerState] | None = None,
     newest: int = 0,
     has_segments: bool = True,
 ) -> list[Line]:
@@ -195,7 +195,7 @@ class _LogDrawing:
         width: int,
         symbols: Symbols,
         history: LogHistory,
-        states: Mapping[int, str],
+        states: Mapping[int, ServerState],
         newest: int,
     ) -> None:
         self._history = history

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple, TypeAlias
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client_core.admin import Operation
@@ -38,11 +38,13 @@ DECODED_BYTES: Final = 500
 """The number of bytes that a search counts for each record that it decodes with a schema. Decoding
 one takes about as long as searching this many bytes of plain records."""
 
-OPEN = "open"
+RecordState: TypeAlias = Literal["", "open", "aborted", "marker"]
+
+OPEN: Final = "open"
 """The state of a record of an open transaction. Consumers with read_committed do not get it yet."""
-ABORTED = "aborted"
+ABORTED: Final = "aborted"
 """The state of a record of an aborted transaction. Consumers with read_committed skip it."""
-MARKER = "marker"
+MARKER: Final = "marker"
 """The state of a transaction marker, which consumers do not get."""
 
 
@@ -76,8 +78,8 @@ class RecordRow:
     epoch: int
     """The leader epoch in which the record was written."""
     producer_id: int
-    state: str = ""
-    """OPEN, ABORTED, MARKER, or "" for an ordinary record."""
+    state: RecordState = ""
+    """The state is empty for an ordinary record."""
     is_cut: bool = False
     excerpt: tuple[bytes, bytes] = b"", b""
     """The bytes of the value, or of its JSON, before a match of a search, and from the match on."""
@@ -183,7 +185,7 @@ def _add_records(
         fetched_range.size_bytes += header.size
         if fetched_range.first_ms is None:
             fetched_range.first_ms = header.max_timestamp
-        state = ""
+        state: RecordState = ""
         if header.is_control:
             state = MARKER
         elif batch.is_aborted:
@@ -224,7 +226,7 @@ def _add_records(
         fetched_range.error = fetched.unreadable
 
 
-def _make_row(partition: int, header: BatchHeader, record: Record, state: str) -> RecordRow:
+def _make_row(partition: int, header: BatchHeader, record: Record, state: RecordState) -> RecordRow:
     key = record.key or b""
     value = record.value or b""
     headers = record.headers

@@ -11,7 +11,7 @@ from __future__ import annotations
 import errno
 import re
 from collections.abc import Container, Iterable
-from typing import ClassVar, Final, TypeAlias
+from typing import TYPE_CHECKING, ClassVar, Final, Literal, TypeAlias
 
 import msgspec
 
@@ -310,12 +310,18 @@ class FaultStruck(msgspec.Struct, tag=True):
     """How many more requests count towards the `times` of the fault: their delay is over."""
 
 
+if TYPE_CHECKING:
+    FaultKind: TypeAlias = Literal["link", "clients", "request", "disk"]
+else:
+    FaultKind = str  # With a Literal, msgspec would refuse a kind of a later release.
+
+
 class ActiveFault(msgspec.Struct, frozen=True):
     """An active fault as users see it. Its kind, target and effect are plain strings, so that
     programs can show kinds of faults that they do not know."""
 
     number: int
-    kind: str
+    kind: FaultKind
     """link, clients, request or disk."""
     target: str
     effect: str

@@ -409,14 +409,18 @@ class DescribeShares(msgspec.Struct, frozen=True, tag=True):
     """The share group to describe, or None for all."""
 
 
+DeliveryStateName: TypeAlias = Literal[
+    "available", "acquired", "acknowledged", "archiving", "archived"
+]
+"""A record is archiving until its dead letter is written."""
+
+
 class ShareRange(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     """Consecutive records in flight that have the same state."""
 
     first_offset: int
     last_offset: int
-    state: str
-    """available, acquired, acknowledged, archiving (until the dead letter is written) or
-    archived."""
+    state: DeliveryStateName
     delivery_count: int
     """How often the records were delivered. For acquired records, this includes the present
     delivery."""

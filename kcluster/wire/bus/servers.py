@@ -39,6 +39,7 @@ import msgspec
 
 from kcluster.basics.partitions import CompactedEnd, LogHistory
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
+from kcluster.basics.restart_kind import RestartKind
 from kcluster.wire.bus import monitoring
 from kcluster.wire.bus.clock_moves import ClockMoved, MoveClock
 from kcluster.wire.bus.faults import FaultsSet, FaultStruck, SetFaults
@@ -51,6 +52,9 @@ from kcluster.wire.bus.snapshot_messages import Seal, Sealed
 ProcessStateName: TypeAlias = Literal[
     "starting", "running", "paused", "stopped", "killed", "failed"
 ]
+
+ALIVE_STATES: Final[tuple[ProcessStateName, ...]] = ("starting", "running", "paused")
+"""In these states, a process has not exited."""
 
 
 class ProcessState(msgspec.Struct, frozen=True):
@@ -194,9 +198,7 @@ class Register(msgspec.Struct, frozen=True, tag=True):
     host: str
     port: int
     endpoint: str
-    restart: str
-    """How the previous incarnation ended: clean, crash (of the process alone, so nothing is lost)
-    or lossy (records may be lost, for example in a power failure)."""
+    restart: RestartKind
     logs: list[LogEnd]
     """The controller compares them before it elects a leader among brokers that have restarted."""
     rack: str | None = None

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 
 import pytest
 
+from kcluster.basics.restart_kind import RestartKind
 from kcluster.core.log.checkpoints import (
     FIRST_DIRTY,
     HIGH_WATERMARKS,
@@ -21,7 +22,6 @@ from kcluster.core.log.checkpoints import (
 from kcluster.core.log.manifest import decode_manifest
 from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.recovery.cases import Action, Case
-from kcluster.core.log.restart_kind import RestartKind
 from tests.support.core.log.restarting import (
     EARLIEST,
     EPOCHS,

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 from kcluster.core.broker.shares.in_flight import InFlightRange, InFlightRecords
-from kcluster.wire.bus.monitoring import SharePartitionState, ShareRange
+from kcluster.wire.bus.monitoring import DeliveryStateName, SharePartitionState, ShareRange
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.share.settings import ShareSettings
@@ -49,7 +49,8 @@ def describe_share_partitions(
 
 
 def _describe_range(in_flight: InFlightRange, turn: Turn) -> ShareRange:
-    fields = in_flight.first, in_flight.end - 1, in_flight.state.name.lower(), in_flight.count
+    state = cast("DeliveryStateName", in_flight.state.name.lower())
+    fields = in_flight.first, in_flight.end - 1, state, in_flight.count
     if in_flight.lock is None:
         return ShareRange(*fields)
     holder = in_flight.lock.holder

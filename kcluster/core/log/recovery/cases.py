@@ -34,7 +34,7 @@ import enum
 from dataclasses import dataclass
 from typing import Final
 
-from kcluster.core.log.restart_kind import RestartKind
+from kcluster.basics.restart_kind import RestartKind
 
 
 class Action(enum.Enum):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kcluster.basics.restart_kind import RestartKind
 from kcluster.core.log.recovery.cases import Action, Finding, Warn
-from kcluster.core.log.restart_kind import RestartKind
 from kcluster.errors import CorruptLogError
 
 if TYPE_CHECKING:

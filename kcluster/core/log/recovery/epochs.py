@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kcluster.basics.restart_kind import RestartKind
 from kcluster.core.log.leader_epochs import FILE_NAME, LeaderEpochs
 from kcluster.core.log.recovery.cases import Action, Case, Finding
 from kcluster.core.log.recovery.decisions import RecoveryDecisions
-from kcluster.core.log.restart_kind import RestartKind
 from kcluster.core.log.segment import Segment
 from kcluster.core.turn import DiskOperation, Replace
 from kcluster.errors import CorruptLogError

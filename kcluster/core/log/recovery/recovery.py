@@ -10,6 +10,7 @@ from contextlib import suppress
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
+from kcluster.basics.restart_kind import RestartKind
 from kcluster.config import LONG_MAX
 from kcluster.core import traces
 from kcluster.core.log import damage, manifest, truncation
@@ -28,7 +29,6 @@ from kcluster.core.log.recovery.decisions import RecoveryDecisions
 from kcluster.core.log.recovery.epochs import RecoveredEpochs
 from kcluster.core.log.recovery.files import LogFiles
 from kcluster.core.log.recovery.segments import find_end_without_scan, scan_segment
-from kcluster.core.log.restart_kind import RestartKind
 from kcluster.core.log.scan import read_file
 from kcluster.core.log.segment import (
     INDEX,

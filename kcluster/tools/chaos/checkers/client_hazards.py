@@ -12,7 +12,7 @@ from __future__ import annotations
 import contextlib
 import threading
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final, Self
+from typing import TYPE_CHECKING, Final, Literal, Self, TypeAlias
 
 import msgspec
 
@@ -47,10 +47,15 @@ KEYS_S: Final = 5.0
 HAZARDS_MAX: Final = 50
 
 
+HazardKind: TypeAlias = Literal[
+    "acks", "no-idempotence", "producer-per-record", "key-in-two-partitions", "commit-beyond-end",
+    "unchecked",
+]  # fmt: skip
+
+
 class Hazard(msgspec.Struct, frozen=True):
-    kind: str
-    """acks, no-idempotence, producer-per-record, key-in-two-partitions or commit-beyond-end; or
-    unchecked, when the cluster did not let the search finish."""
+    kind: HazardKind
+    """The kind is "unchecked" when the cluster did not let the search finish."""
     topic: str
     text: str
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Final
+from typing import Final, Literal, TypeAlias
 
 import msgspec
 from msgspec.structs import replace
@@ -25,6 +25,9 @@ ENDS: Final = ("Ready", "Removed", "Resumed", "FaultHealed", "FaultEnded")
 """The events with which the faults of a report begin and end."""
 
 
+PeriodKind: TypeAlias = Literal["", "down", "paused", "clock", "link", "clients", "request", "disk"]
+
+
 class FaultPeriod(msgspec.Struct, frozen=True, kw_only=True):
     """A period during a load in which a process, a link or a disk had a fault."""
 
@@ -38,9 +41,8 @@ class FaultPeriod(msgspec.Struct, frozen=True, kw_only=True):
     """When the fault ended, or None if it outlasted the load."""
     times: int = 1
     """How many faults of the same subject were merged into this period."""
-    kind: str = ""
-    """down, paused, clock, or the kind of a `kcluster fault`, such as link. Earlier releases stored
-    neither `kind` nor `target`."""
+    kind: PeriodKind = ""
+    """Earlier releases stored neither `kind` nor `target`."""
     target: str = ""
     """The id of a broker, "coordinator", or the target of a `kcluster fault`, such as 1-2."""
     is_slow_disk: bool = False
@@ -60,7 +62,7 @@ def faults_during(
     """The processes that are down or paused, by the kind ("down" or "paused") and the process."""
     periods: list[FaultPeriod] = []
 
-    def begin_period(kind: str, text: str, event: ClusterEvent) -> None:
+    def begin_period(kind: PeriodKind, text: str, event: ClusterEvent) -> None:
         target = "coordinator" if event.broker == COORDINATOR else str(event.broker)
         subject = target if event.broker == COORDINATOR else f"broker {target}"
         period = FaultPeriod(
@@ -73,7 +75,7 @@ def faults_during(
         )
         ongoing.setdefault((kind, event.broker), period)
 
-    def end_period(kind: str, event: ClusterEvent) -> None:
+    def end_period(kind: PeriodKind, event: ClusterEvent) -> None:
         if period := ongoing.pop((kind, event.broker), None):
             periods.append(replace(period, end_ms=event.at_ms - begun_ms))
 

@@ -58,10 +58,14 @@ class PublishedFinding(msgspec.Struct, frozen=True):
     causes: list[str]
 
 
+LoadVerdict: TypeAlias = Literal["ok", "violated", "lost", "incomplete", "untested"]
+"""`LoadReport.verdict` explains these words."""
+
+
 class PublishedVerdict(msgspec.Struct, frozen=True, kw_only=True):
     """The result of a load as the TUI shows it: some attributes of `LoadReport`."""
 
-    verdict: str
+    verdict: LoadVerdict
     acknowledged: int
     lost: int
     duplicated: int

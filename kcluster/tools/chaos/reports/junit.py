@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple, TypeAlias
 
 from kcluster.tools.chaos.checkers.anomaly_causes import OF_SHARE_GROUPS
 from kcluster.tools.chaos.reports.escaping import escape_text
@@ -57,10 +57,13 @@ PROGRAM: Final = "the program exits with code 0"
 SCOPE: Final = "the cases about records check kcluster's own load, not the program"
 
 
+JUnitOutcome: TypeAlias = Literal["", "failure", "error", "skipped", "system-out"]
+
+
 class JUnitCase(NamedTuple):
     title: str
-    outcome: str
-    """The XML element that holds `lines`, such as failure or skipped."""
+    outcome: JUnitOutcome
+    """The XML element that holds `lines`."""
     lines: list[str]
     """The text of that element. A case without lines has passed."""
 
@@ -91,7 +94,7 @@ def render_suite(name: str, seconds: float, cases: list[JUnitCase]) -> str:
 
 def _test_cases(report: LoadReport) -> Iterator[JUnitCase]:
     if faults := fault_count_sentence(report):
-        outcome = "skipped" if few_faults_warning(report) else "system-out"
+        outcome: JUnitOutcome = "skipped" if few_faults_warning(report) else "system-out"
         yield JUnitCase(FAULTS, "failure" if report.has_too_few_faults else outcome, [faults])
     cases = CASES if report.share is None else {**CASES, SHARE: OF_SHARE_GROUPS}
     case_names = {name for names in cases.values() for name in names}

@@ -23,6 +23,7 @@ from kcluster.tools.chaos.checkers.records import is_anomaly_forbidden
 from kcluster.tools.chaos.checkers.timeline_marks import TimelineMark
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
 from kcluster.tools.chaos.load.service_gaps import OutageSummary
+from kcluster.tools.chaos.load.status_files import LoadVerdict
 from kcluster.tools.chaos.load.throughput_samples import LoadSamples, round_figure
 
 SCHEMA: Final = 1
@@ -144,7 +145,7 @@ class LoadTimeline(msgspec.Struct, frozen=True):
 
 class LoadReport(msgspec.Struct, frozen=True, kw_only=True):
     schema: int
-    verdict: str
+    verdict: LoadVerdict
     """ok; violated: a guarantee of Kafka does not hold; lost: acknowledged records are missing,
     which can happen with acks=1; incomplete: not everything could be checked; untested: nothing
     was wrong, but fewer than `min_faults` faults were triggered."""
@@ -289,7 +290,7 @@ def make_report(
     }
     are_all_scanned = scanned >= {replica.partition for replica in replicas}
     is_checked = is_settled and are_all_scanned and metrics.sent > 0
-    verdict = "ok"
+    verdict: LoadVerdict = "ok"
     if any(anomaly.is_promised for anomaly in anomalies.values()):
         verdict = "violated"
     elif result.lost and is_acknowledging:

@@ -76,9 +76,9 @@ def describe_outcome(trial: TrialReport) -> str:
     return ("; ".join(map(summarize_finding, trial.findings)) or "same") + restarts + uncompared
 
 
-def junit_status(trial: TrialReport) -> str:
-    """Return the JUnit XML element for a trial's outcome (failure, error, skipped or system-out),
-    or "" if it has passed without a warning."""
+def junit_status(trial: TrialReport) -> junit.JUnitOutcome:
+    """Return the JUnit XML element for a trial's outcome, or "" if it has passed without a
+    warning."""
     if any(finding.fails for finding in trial.findings):
         return "failure"
     if trial.reason or trial.is_needed:

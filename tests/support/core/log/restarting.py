@@ -22,9 +22,9 @@ from typing import Any
 import msgspec
 
 from kcluster.basics.process_ids import SUPERVISOR
+from kcluster.basics.restart_kind import RestartKind
 from kcluster.core import traces
 from kcluster.core.log import checkpoints, leader_epochs, manifest
-from kcluster.core.log.restart_kind import RestartKind
 from kcluster.core.metadata import records
 from kcluster.errors import ErrorCode
 from kcluster.sim.disk import SimDisk
