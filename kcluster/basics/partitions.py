@@ -53,6 +53,12 @@ def parse_partition_name(name: str) -> TopicPartition | None:
     return TopicPartition(topic, int(index)) if topic and index.isdecimal() else None
 
 
+def topic_of_directory(name: str) -> str:
+    """Return the topic of a log's directory, or "" for another name. The name of a copy, such as
+    "orders-0.bak", has its topic too."""
+    return name.rpartition("-")[0]
+
+
 class LogHistory(NamedTuple):
     """Says in which cluster, and after which restore of a snapshot, a log was written.
 

@@ -20,7 +20,7 @@ REGISTRY = -3
 """The id that stands for the schema registry among the processes. It is no address, because the
 registry is not on the bus (ZeroMQ)."""
 
-TUI_CLIENT_ID = "kcluster-top"
+MONITORING_CLIENT_ID = "kcluster-top"
 """The client id with which the TUI and the metrics server ask for groups and the like. A fault
 affects this client only if it names it. Otherwise they could use up an application's fault."""
 

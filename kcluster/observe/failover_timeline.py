@@ -24,6 +24,7 @@ from msgspec.structs import replace
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
+from kcluster.basics.wording import broker_names
 from kcluster.core import traces as t
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.observe.event_traces import Died, Ready, trace_of
@@ -318,8 +319,9 @@ class Timeline:
             return f"{stage}: no leader for {_summarize_partitions(unled)}"
         if stage == "elected":
             brokers = [victim for victim in victims if victim.id != COORDINATOR]
-            if absent_brokers := [str(victim.id) for victim in brokers if not victim.unfenced]:
-                return f"{stage}: broker {', '.join(absent_brokers)} is not back"
+            if absent := [victim.id for victim in brokers if not victim.unfenced]:
+                verb = "is" if len(absent) == 1 else "are"
+                return f"{stage}: {broker_names(absent)} {verb} not back"
             if out := sorted(str(tp) for victim in victims for tp in victim.out):
                 return f"{stage}: not in the ISR of {_summarize_partitions(out)}"
         return stage

@@ -10,7 +10,7 @@ from typing import Final
 from prometheus_client import CollectorRegistry, start_http_server
 from prometheus_client.core import Metric
 
-from kcluster.basics.process_ids import TUI_CLIENT_ID
+from kcluster.basics.process_ids import MONITORING_CLIENT_ID
 from kcluster.client.admin import GROUPS_MS, connect_admin
 from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core.results import Group
@@ -120,7 +120,7 @@ class ClusterCollector:
         """Return the current groups, or the last known ones if no broker responds."""
         with (
             contextlib.suppress(KclusterError),
-            connect_admin(self._target, GROUPS_MS, client_id=TUI_CLIENT_ID) as admin,
+            connect_admin(self._target, GROUPS_MS, client_id=MONITORING_CLIENT_ID) as admin,
         ):
             return admin.describe_groups()
         return self._groups

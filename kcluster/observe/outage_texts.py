@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.basics.wording import duration_text, join_with_and, pluralize
+from kcluster.basics.wording import broker_names, duration_text, pluralize
 from kcluster.observe.event_traces import Died, FaultSet, Signalled, trace_of
 from kcluster.observe.outages import FirstWriteAfterElection, Outage, OutageKind, PartitionDowntimes
 
@@ -52,9 +52,8 @@ def describe_outage(outage: Outage, width: int = WIDTH) -> str:
 def describe_trigger(outage: Outage) -> str:
     """Describe what began the outage: "broker 2 killed"."""
     ids = sorted(outage.timelines)
-    names = [str(id) for id in ids if id != COORDINATOR]
-    noun = "brokers" if len(names) > 1 else "broker"
-    name = f"{noun} {join_with_and(names)}" if names else ""
+    brokers = [id for id in ids if id != COORDINATOR]
+    name = broker_names(brokers) if brokers else ""
     if COORDINATOR in ids:
         name = f"coordinator and {name}" if name else "coordinator"
     silently = " silently" if any(victim.is_silent for victim in outage.victims.values()) else ""

@@ -17,7 +17,7 @@ import msgspec
 
 from kcluster.basics.addresses import format_address
 from kcluster.basics.command_hints import make_hints_runnable
-from kcluster.basics.process_ids import COORDINATOR, TUI_CLIENT_ID, bus_address_of_id
+from kcluster.basics.process_ids import COORDINATOR, MONITORING_CLIENT_ID, bus_address_of_id
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.observe.diagnosis.availability import find_effects, partition_names
 from kcluster.observe.diagnosis.problems import ENDED, Problem, diagnose, way_back
@@ -270,7 +270,7 @@ class View:
         from kcluster.client_core.admin import OPERATION_MS  # noqa: PLC0415 - as above
 
         admin = connect_admin(
-            self.connection_target, timeout_ms or OPERATION_MS, client_id=TUI_CLIENT_ID
+            self.connection_target, timeout_ms or OPERATION_MS, client_id=MONITORING_CLIENT_ID
         )
         if self.is_external:
             try:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import typer
 
+from kcluster.basics.wording import broker_names
 from kcluster.cli.framework import admin_access
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -80,7 +81,7 @@ def cleanup(
     display(output_format, table, partitions=partitions, unfinished=cleanup_result.unfinished)
     if cleanup_result.unfinished:
         what = f"not everything that is due was deleted and compacted in {timeout}"
-        why = f"broker {', '.join(map(str, cleanup_result.unfinished))} is not done"
+        why = f"{broker_names(cleanup_result.unfinished)} did not finish"
         raise TimedOut(
             what, why, f"kcluster topic cleanup --timeout 2m{format_cluster_option(cluster)}"
         )

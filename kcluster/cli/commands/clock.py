@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from kcluster.basics.wording import format_duration, pluralize
+from kcluster.basics.wording import broker_names, format_duration, pluralize
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -69,7 +69,7 @@ def advance(
     display(output_format, table, now_ms=now_ms, ahead_ms=result.ahead_ms, happened=rows)
     if result.unfinished:
         what = f"the clock was moved, but not all that is due has happened in {timeout}"
-        why = f"broker {', '.join(map(str, result.unfinished))} is not done"
+        why = f"{broker_names(result.unfinished)} did not finish"
         raise TimedOut(what, why, f"kcluster clock advance 0s --timeout 2m -c {cluster}")
     nothing = "" if happened else "; nothing was due"
     ahead = f"{format_duration(result.ahead_ms)} ahead of the real time"

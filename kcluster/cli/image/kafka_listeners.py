@@ -12,6 +12,7 @@ import socket
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from kcluster.basics.addresses import LOOPBACK_HOSTS
 from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.listener_options import parse_listen
 
@@ -35,7 +36,6 @@ LISTENER_SETTINGS = ("listeners", "advertised.listeners", PROTOCOL_MAP, *REPLACE
 
 LISTENER = re.compile(r"(?P<name>[\w-]+)://(?P<host>\[.*\]|[^:]*):(?P<port>[0-9]+)")
 WILDCARDS = ("", "0.0.0.0", "[::]")
-IPV4_LOOPBACK_HOSTS = ("localhost", "127.0.0.1")
 SECURE = re.compile(r"SSL|SASL")
 USE_SECURITY = (
     "Remove it, and use KCLUSTER_UP_TLS or the users and ACLs of kcluster.toml;"
@@ -67,11 +67,11 @@ class Listener(NamedTuple):
 
     @property
     def is_loopback(self) -> bool:
-        return self.bound.host in IPV4_LOOPBACK_HOSTS
+        return self.bound.host in LOOPBACK_HOSTS
 
     @property
     def is_advertised_as_loopback(self) -> bool:
-        return self.advertised.host in IPV4_LOOPBACK_HOSTS
+        return self.advertised.host in LOOPBACK_HOSTS
 
     @property
     def text(self) -> str:

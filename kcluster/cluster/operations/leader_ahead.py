@@ -18,7 +18,7 @@ import msgspec
 
 from kcluster.basics import clock
 from kcluster.basics.partitions import TopicPartition
-from kcluster.basics.wording import join_with_and, pluralize
+from kcluster.basics.wording import broker_names, pluralize
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.process_lookup import PartitionName, find_partition, leader_of
 from kcluster.core.traces import BecameLeader, IsrExpanded, LogRecovered, Truncated
@@ -62,7 +62,7 @@ class LeaderAheadResult(msgspec.Struct, kw_only=True):
         """What has happened, with a sentence for each step that was seen."""
         tp = TopicPartition(self.topic, self.partition)
         killed = f"broker {self.killed}"
-        others = f"{'broker' if len(self.paused) == 1 else 'brokers'} {join_with_and(self.paused)}"
+        others = broker_names(self.paused)
         texts = [f"{killed}, which led {tp}, was killed while {others} did not copy from it"]
         if self.leader >= 0:
             texts.append(f"broker {self.leader} leads now; its log ended at {self.log_end_offset}")

@@ -18,7 +18,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 import msgspec
 
 from kcluster.basics.partitions import TopicPartition
-from kcluster.basics.wording import pluralize
+from kcluster.basics.wording import join_with_and, pluralize
 from kcluster.cluster.process_lookup import partition_states
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import InvalidInput, UsageError
@@ -275,5 +275,5 @@ def throttled_replicas(plan: Iterable[Move]) -> dict[str, tuple[str, str]]:
 
 
 def _format_brokers(ids: Collection[int]) -> str:
-    named = f" ({', '.join(map(str, sorted(ids)))})" if ids else ""
+    named = f" ({join_with_and(sorted(ids))})" if ids else ""
     return f"{pluralize(len(ids), 'broker')}{named}"

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from kcluster.basics.process_ids import SUPERVISOR, TUI_CLIENT_ID
+from kcluster.basics.process_ids import MONITORING_CLIENT_ID, SUPERVISOR
 from kcluster.core.broker import replica_lookup
 from kcluster.core.broker.advertised_addresses import leader_endpoints
 from kcluster.core.broker.connection import NAME_CHARACTERS
@@ -302,7 +302,7 @@ class RequestFaults(msgspec.Struct, eq=False, kw_only=True):
         is_for_any_api = fault.api is None and header.api_key != API_VERSIONS
         if header.api_key != fault.api and not is_for_any_api:
             return False
-        is_for_any_client = fault.client_id is None and header.client_id != TUI_CLIENT_ID
+        is_for_any_client = fault.client_id is None and header.client_id != MONITORING_CLIENT_ID
         is_named = fault.client_id is not None and fault.client_id == header.client_id
         if not (is_for_any_client or is_named):
             return False

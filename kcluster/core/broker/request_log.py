@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from kcluster.basics.partitions import ZERO_TOPIC_ID, topic_id_text
-from kcluster.basics.process_ids import TUI_CLIENT_ID
+from kcluster.basics.process_ids import MONITORING_CLIENT_ID
 from kcluster.core.broker.connection import NAME_CHARACTERS, OTHER_BROKER, Connection, OpenRequest
 from kcluster.errors import error_name
 from kcluster.wire.apis import APIS
@@ -91,7 +91,7 @@ class RequestLog:
         self, request: OpenRequest, header: RequestHeader, message: Message, turn: Turn
     ) -> None:
         """Record that a request has been decoded. A fault may serve it again after a delay."""
-        if request.connection.number == OTHER_BROKER or header.client_id == TUI_CLIENT_ID:
+        if request.connection.number == OTHER_BROKER or header.client_id == MONITORING_CLIENT_ID:
             return
         key = request.connection, header.correlation_id
         if key in self._open:

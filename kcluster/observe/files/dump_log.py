@@ -19,6 +19,7 @@ from kcluster.basics.partitions import (
     SHARE_STATE_TOPIC,
     TRANSACTIONS_TOPIC,
     topic_id_text,
+    topic_of_directory,
 )
 from kcluster.core.coordinators.transactions.transaction import State
 from kcluster.core.log import damage
@@ -96,7 +97,7 @@ def dump_log(path: Path, *, with_records: bool = False) -> Iterator[DumpedBatch 
     name = path.name
     size = max(files.size(name), 0)
     later = [base for base in base_offsets(files.list(""), LOG) if base > offset_in_file_name(path)]
-    topic = path.absolute().parent.name.rpartition("-")[0]
+    topic = topic_of_directory(path.absolute().parent.name)
     position = 0
     expected = offset_in_file_name(path)
     if expected < 0:
@@ -213,7 +214,7 @@ def record_to_json(record: Record, topic: str, *, is_control: bool = False) -> d
     if marker is not None:
         result = "commit" if marker.is_commit else "abort"
         return fields | {"marker": result, "coordinator_epoch": marker.coordinator_epoch}
-    if topic == metadata_log.DIRECTORY.rpartition("-")[0]:
+    if topic == topic_of_directory(metadata_log.DIRECTORY):
         return fields | _decode_metadata_record(record)
     is_plain = is_control and topic == OFFSETS_TOPIC
     fields |= _decode_if_internal(record, None if is_plain else topic)

@@ -17,6 +17,7 @@ import msgspec
 
 from kcluster.basics.clock import monotonic_ms
 from kcluster.basics.process_ids import COORDINATOR, REGISTRY, bus_address_of_id, process_name
+from kcluster.basics.wording import broker_names
 from kcluster.errors import InvalidInput, NotFound, NotRunning, UsageError
 from kcluster.observe.files.partition_names import stored_partitions
 from kcluster.processes.servers.server import FAULT_INJECTION, allows_disk_faults
@@ -445,7 +446,7 @@ class CommandHandler:
         if len(supervisor.processes) - len(set(command.ids)) < 2:
             why = "a cluster needs at least one broker"
             raise UsageError("the last broker cannot be removed", why, self._command_hint("purge"))
-        what = f"broker {', '.join(map(str, command.ids))} cannot be removed"
+        what = f"{broker_names(command.ids)} cannot be removed"
         if not supervisor.comes_back(COORDINATOR):
             why = f"the coordinator is {supervisor.processes[COORDINATOR].state}"
             raise UsageError(what, why, self._way_back(COORDINATOR))

@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
+from kcluster.basics.wording import broker_names
 from kcluster.client_core.results import Group
 from kcluster.errors import UsageError
 from kcluster.observe.snapshot import ClusterSnapshot
@@ -295,8 +296,8 @@ class LessonCourse:
             return ""
         parts = ["This takes longer than usual."]
         brokers = snapshot.brokers if snapshot is not None else []
-        if down := [str(broker.id) for broker in brokers if broker.state != "running"]:
-            parts.append(f"Not running: broker {', '.join(down)}. Select it by its digit, press r.")
+        if down := [broker.id for broker in brokers if broker.state != "running"]:
+            parts.append(f"Not running: {broker_names(down)}. Select it by its digit, press r.")
         parts.append("If nothing helps, press d and begin the lesson again.")
         return " ".join(parts)
 

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, ClassVar, Final, Literal, TypeAlias
 
 import msgspec
 
+from kcluster.basics.partitions import topic_of_directory
 from kcluster.basics.process_ids import CONTROLLER_NAMES, COORDINATOR, SUPERVISOR, bus_address_of_id
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.wire.bus.request_fault import BrokerFaultMixin, RequestFault
@@ -237,7 +238,7 @@ class DiskFault(BrokerFaultMixin, msgspec.Struct, frozen=True, tag="disk", tag_f
         """Whether the fault affects the file at `path`, which is relative to the data directory."""
         directory = path.partition("/")[0]
         is_partition = not self.is_topic and self.topic == directory
-        return is_partition or self.topic in ("", directory.rpartition("-")[0])
+        return is_partition or self.topic in ("", topic_of_directory(directory))
 
     def disables(self, id: int) -> bool:
         """Whether the fault makes writes of this process fail."""

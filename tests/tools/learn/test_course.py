@@ -228,7 +228,7 @@ def test_a_step_that_takes_too_long_names_the_brokers_that_are_down(tmp_path: Pa
     assert lesson_course.slow_step_advice(60_000 * MS) == "", "nothing was started"
     lesson_course.start_commands(lambda commands: True, 3 * MS)
     assert lesson_course.slow_step_advice(10_000 * MS) == ""
-    assert "broker 2, 3" in lesson_course.slow_step_advice(30_000 * MS)
+    assert "brokers 2 and 3" in lesson_course.slow_step_advice(30_000 * MS)
 
 
 def test_a_state_counts_only_after_it_was_different(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.wording import printable
+from kcluster.basics.wording import broker_names, printable
 from kcluster.errors import KclusterError
 from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.diagnosis.problems import ENDED, Kind, diagnose, way_back
@@ -92,8 +92,7 @@ def _give_up_on_repair(load: CheckedLoad, cluster: str) -> list[int]:
     load.limit_waits(BROKEN_SETTLE_S, BROKEN_REQUEST_MS)
     down = [broker.id for broker in snapshot.brokers if broker.state in (*ENDED, "paused")]
     if down:
-        noun = "broker" if len(down) == 1 else "brokers"
-        load.notes.append(f"{noun} {', '.join(map(str, down))} stayed down")
+        load.notes.append(f"{broker_names(down)} stayed down")
     else:
         causes = (problem for problem in problems if problem.kind in (Kind.PROCESS, Kind.FAULT))
         load.notes.append(printable(next(causes, problems[0]).text))
