@@ -122,11 +122,9 @@ def switch_broker_certificate(security_dir: Path, cluster_file: ClusterFile, kin
     if kind not in certificates.KINDS:
         why = f"valid values are {', '.join(certificates.KINDS)}"
         raise ArgumentError(f"{kind!r} is not a certificate", why)
-    from kcluster.processes.datadir.certificate_authority import issue_for_brokers  # noqa: PLC0415 - takes 140 ms
+    from kcluster.processes.datadir.certificate_authority import replace_certificate  # noqa: PLC0415 - takes 140 ms
 
-    hosts = certificates.certificate_hosts(cluster_file)
-    addresses = certificates.listen_addresses(cluster_file)
-    issue_for_brokers(security_dir, hosts, kind, addresses=addresses)
+    replace_certificate(security_dir, cluster_file, kind)
 
 
 def restore_broker_certificate(security_dir: Path, cluster_file: ClusterFile) -> None:

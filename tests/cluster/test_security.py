@@ -118,6 +118,19 @@ def test_a_reset_brings_back_users_rights_and_certificates(cluster: Cluster) -> 
         cluster.client_settings("alice")
 
 
+def test_a_certificate_of_the_user_is_not_replaced(cluster: Cluster) -> None:
+    file = cluster.security_dir / "broker.pem"
+    generated = file.read_bytes()
+    _, _, without_description = generated.partition(b"\n")
+    file.write_bytes(without_description)
+    try:
+        with pytest.raises(UsageError, match="is your own"):
+            cluster.show_certificate("expired")
+        assert file.read_bytes() == without_description
+    finally:
+        file.write_bytes(generated)
+
+
 def test_wrong_arguments_are_named(cluster: Cluster) -> None:
     with pytest.raises(ArgumentError, match="one of topic, group, transactional_id"):
         cluster.allow("alice", "read")

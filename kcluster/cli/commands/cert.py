@@ -76,15 +76,9 @@ def _replace_broker_certificate(kind: CertificateKind, cluster: str) -> None:
 
     cluster_file = running_cluster(cluster)
     directory = _certificate_dir(cluster, cluster_file)
-    pem_file = directory / "broker.pem"
-    if certificates.read_certificate_info(directory) is None and pem_file.exists():
-        what = f"the certificate of cluster {cluster} is your own"
-        why = "this command would delete it, and its key"
-        raise UsageError(what, why, f"mv {pem_file.parent}/broker.* ELSEWHERE")
-    from kcluster.processes.datadir.certificate_authority import issue_for_brokers
+    from kcluster.processes.datadir.certificate_authority import replace_certificate
 
-    hosts = certificates.certificate_hosts(cluster_file)
-    issue_for_brokers(directory, hosts, kind, addresses=certificates.listen_addresses(cluster_file))
+    replace_certificate(directory, cluster_file, kind)
     output.success(f"new connections get {certificates.KINDS[kind]}")
     if kind != "good":
         output.note("to end that: kcluster cert good")

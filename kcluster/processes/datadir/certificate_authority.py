@@ -15,7 +15,7 @@ import sys
 import threading
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 from cryptography import x509
@@ -29,13 +29,20 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from kcluster.errors import UsageError
 from kcluster.processes.datadir.certificates import (
     DESCRIPTION,
     BrokerCertificateInfo,
     CertificateKind,
+    certificate_hosts,
+    is_users_own,
+    listen_addresses,
 )
 from kcluster.processes.datadir.small_files import write_secret
 from kcluster.wire.certificate_names import subject_of
+
+if TYPE_CHECKING:
+    from kcluster.supervisor_client.cluster_file import ClusterFile
 
 OTHER_HOST: Final = "broker.example.com"
 """The only host in a certificate of the kind `wrong-host`."""
@@ -54,6 +61,17 @@ last second counts, too (RFC 5280, section 4.1.2.5)."""
 
 CertificateAndKey = tuple[x509.Certificate, ec.EllipticCurvePrivateKey]
 """A certificate and its private key."""
+
+
+def replace_certificate(directory: Path, cluster: ClusterFile, kind: CertificateKind) -> None:
+    """Give the brokers a certificate of this kind. Raises UsageError if the user has supplied the
+    present one."""
+    if is_users_own(directory):
+        what = f"the certificate of cluster {cluster.name} is your own"
+        why = "replacing it would delete it, and its key"
+        raise UsageError(what, why, f"mv {directory}/broker.* ELSEWHERE")
+    hosts = certificate_hosts(cluster)
+    issue_for_brokers(directory, hosts, kind, addresses=listen_addresses(cluster))
 
 
 def issue_for_brokers(

@@ -89,6 +89,11 @@ def read_certificate_info(directory: Path) -> BrokerCertificateInfo | None:
         return None
 
 
+def is_users_own(directory: Path) -> bool:
+    """Whether the user has supplied the certificate of the brokers."""
+    return read_certificate_info(directory) is None and (directory / "broker.pem").exists()
+
+
 def certificate_hosts(cluster: ClusterFile) -> list[str]:
     """The hosts and addresses by which clients may know the brokers of this cluster."""
     from kcluster.processes.network.listeners import local_addresses  # noqa: PLC0415 - slows the issuer down
@@ -123,8 +128,7 @@ def ensure_certificate(
     Nothing happens when the brokers have such a certificate, or a certificate that the user has
     supplied. Raises UsageError when a certificate cannot be made."""
     certificate = read_certificate_info(directory)
-    is_users_own = certificate is None and (directory / "broker.pem").exists()
-    if is_users_own or (certificate is not None and certificate.is_good_for(hosts)):
+    if is_users_own(directory) or (certificate is not None and certificate.is_good_for(hosts)):
         return
     result = subprocess.run(
         interpreter.python_command(ISSUER, str(directory), " ".join(addresses), *hosts),
