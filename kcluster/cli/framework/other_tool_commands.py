@@ -48,6 +48,7 @@ WORDS: Final[dict[str, str]] = {
     "offsets": "topic offsets", "quota delete": "quota unset", "quota rm": "quota unset",
     "quota remove": "quota unset", "group seek": "group reset", "perf": "bench produce",
     "clean": "topic cleanup", "topic delete-records": "topic trim",
+    "delete records": "topic trim",
     "topic unset": "topic config", "group unset": "group config",
     "schema compatibility-level": "schema config",
 }  # fmt: skip

@@ -56,6 +56,7 @@ DELETING = {name for name, traits in TRAITS.items() if traits.deletes}
         ("delete offsets billing", "topic delete --help"),
         ("purge-topic -c other", "purge --help"),
         ("topic delete-records orders", "topic trim --help"),
+        ("delete records", "topic trim --help"),
         ("topic delete-config orders", "topic delete --help"),
         ("topic unset orders retention.ms", "topic config --help"),
         ("group delete-offsets billing", "group delete --help"),
