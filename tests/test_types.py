@@ -57,6 +57,7 @@ admin.do
 print(cluster.status().health == "healthy")
 print(cluster.status().brokers[0].state == "up")
 print(admin.describe_group("billing").state == "stable")
+print(cluster.status().faults[0].kind == "network")
 orders.records(order="time")
 orders.send(17)
 orders.send("book", headers={"attempt": 1})

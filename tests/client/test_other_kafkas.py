@@ -45,6 +45,17 @@ def test_commands_do_not_count_members_that_are_not_known(monkeypatch: pytest.Mo
     )
 
 
+def test_a_state_of_a_newer_kafka_is_shown(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = FakeKafkaRelease()
+    cluster.group_state = "Migrating"
+    monkeypatch.setattr(group, "open_group_or_txn_admin", lambda *_: cluster.admin())
+    for words in (["ls"], ["describe", "classic"]):
+        for output_format in ("table", "json"):
+            result = CliRunner().invoke(group.app, [*words, "-o", output_format])
+            assert result.exit_code == 0
+            assert "Migrating" in result.stdout
+
+
 def test_kafka_2_8_returns_the_offsets_of_many_groups() -> None:
     cluster = FakeKafkaRelease(**KAFKA_2_8)
     cluster.types = {f"g{number}": "classic" for number in range(150)}

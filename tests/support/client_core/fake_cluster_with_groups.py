@@ -31,6 +31,7 @@ class FakeClusterWithGroups(FakeAdminCluster):
         self.types = {"classic": "classic", "modern": "consumer"}
         self.after_listing: dict[str, str] = {}
         """The type of a group when it is described, by group. It is "" when the group is gone."""
+        self.group_state = "Stable"
         self.unstable = 0
         """How many requests find an open transaction that commits an offset."""
 
@@ -38,7 +39,7 @@ class FakeClusterWithGroups(FakeAdminCluster):
         listings = []
         if broker == COORDINATOR:
             listings = [
-                ls.ListedGroup(group_id=group, group_type=type, group_state="Stable")
+                ls.ListedGroup(group_id=group, group_type=type, group_state=self.group_state)
                 for group, type in self.types.items()
             ]
             self.types |= self.after_listing
@@ -57,7 +58,7 @@ class FakeClusterWithGroups(FakeAdminCluster):
             )
         return de.DescribedGroup(
             group_id=group,
-            group_state="Stable",
+            group_state=self.group_state,
             protocol_type="consumer",
             protocol_data="range",
             members=[de.DescribedGroupMember(member_id="m-1")],
