@@ -11,15 +11,20 @@ from typing import Final
 
 from kcluster.basics import clock
 from kcluster.basics.command_hints import shell_quote
+from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import pluralize
-from kcluster.supervisor_client.control import BusClient, ControlClient, running_brokers
-from kcluster.wire.bus.monitoring import LoggedRequest, ReadRequestLog, RequestLines
+from kcluster.supervisor_client.control import BusClient, ControlClient
+from kcluster.wire.bus.monitoring import LoggedRequest, ReadRequestLog, RequestLines, RequestOutcome
 from kcluster.wire.bus.servers import ProcessState
 
 POLL_S: Final = 0.1
 RESPONSE_MS: Final = 1_000
 
-OUTCOMES: Final = {"waiting": "still waiting after", "closed": "connection closed after"}
+OUTCOMES: Final[dict[RequestOutcome, str]] = {
+    "waiting": "still waiting after",
+    "closed": "connection closed after",
+    "faulty": "responded on a faulty connection after",
+}
 
 
 def follow_requests(
@@ -27,27 +32,36 @@ def follow_requests(
 ) -> Iterator[str]:
     """Yield a line for each request that these brokers serve from now on, or all if there are none.
 
-    `note` is told when a broker begins to record, and which lines are missing. Raises NotRunning
+    `note` is told when a broker begins to record, and why lines are missing. Raises NotRunning
     when the cluster ends."""
     last_responses: dict[tuple[int, int], RequestLines] = {}
-    silent: set[int] = set()
+    noted_obstacles: list[str] = []
     while True:
+        cluster = control.describe()
+        obstacles = [
+            f"fault {fault.number} ({fault.text}) is active; lines show only what brokers see"
+            for fault in cluster.faults
+            if fault.kind == "clients"
+        ]
         found: list[tuple[int, LoggedRequest]] = []
-        for broker in running_brokers(control.process_states()):
-            if brokers and broker.id not in brokers:
+        for broker in (process.state for process in cluster.processes):
+            if broker.id == COORDINATOR or (brokers and broker.id not in brokers):
                 continue
             last = last_responses.get((broker.id, broker.incarnation))
-            response = _read_lines(bus, broker, last)
+            is_running = broker.state == "running"
+            response = _read_lines(bus, broker, last) if is_running else None
             if response is None:
-                if broker.id not in silent:
-                    note(f"broker {broker.id} does not respond")
-                silent.add(broker.id)
+                why = "does not respond" if is_running else f"is {broker.state}"
+                obstacles.append(f"broker {broker.id} {why}, so its latest requests have no lines")
                 continue
-            silent.discard(broker.id)
             last_responses[broker.id, broker.incarnation] = response
             if text := _describe_gap(last, response):
                 note(f"broker {broker.id} {text}")
             found += [(broker.id, line) for line in response.lines]
+        for obstacle in obstacles:
+            if obstacle not in noted_obstacles:
+                note(obstacle)
+        noted_obstacles = obstacles
         for broker_id, line in sorted(found, key=lambda pair: pair[1].at_ms):
             yield _format_line(broker_id, line)
         clock.sleep(POLL_S)

@@ -65,6 +65,7 @@ def why(
     back consumers with read_committed.
     For a topic, it does so for each partition; JSON has them in the list `partitions`.
     For one partition, it also prints what the leader has sent to each follower and heard from it.
+    A follower that has all records may be silent.
 
     For a group, it prints who joined, left or was too late, which partitions moved, and for how
     long nobody read them. That time ends with the assignment, before the client's first fetch, and
@@ -181,7 +182,7 @@ def _explain_present_state(
 
 
 def _explain_followers(tp: TopicPartition, cluster: str) -> None:
-    """Print the leader's view of each follower of a partition."""
+    """Print the leader's view of each follower of a partition, and where its log really ends."""
     from kcluster.cluster.process_connections import ProcessConnections
     from kcluster.supervisor_client.control import running_brokers
     from kcluster.wire.bus.monitoring import DescribeReplicas, Replicas
@@ -190,9 +191,15 @@ def _explain_followers(tp: TopicPartition, cluster: str) -> None:
         brokers = running_brokers(connections.control.process_states())
         request = partial(DescribeReplicas, followers_of=tp)
         responses = connections.bus_client.request_all(brokers, request, REQUEST_MS)
-    for leader, (response, _) in responses.items():
-        assert isinstance(response, Replicas)
-        for follower in response.followers:
+    reports = {id: report for id, (report, _) in responses.items() if isinstance(report, Replicas)}
+    log_end_offsets = {
+        id: replica.log_end_offset
+        for id, report in reports.items()
+        for replica in report.replicas
+        if (replica.topic, replica.partition) == tp and replica.role == "follower"
+    }
+    for leader, report in reports.items():
+        for follower in report.followers:
             sent = f"sent up to offset {follower.sent_offset}"
             facts = ["no stream is open" if follower.sent_offset is None else sent]
             if follower.silent_ms is None:
@@ -200,6 +207,8 @@ def _explain_followers(tp: TopicPartition, cluster: str) -> None:
             else:
                 facts.append(f"acknowledged up to {follower.acknowledged_offset}")
                 facts.append(f"last heard {duration_text(follower.silent_ms)} ago")
+            if follower.broker in log_end_offsets:
+                facts.append(f"its own log ends at {log_end_offsets[follower.broker]}")
             output.print_line(f"leader {leader} to follower {follower.broker}: {', '.join(facts)}")
 
 

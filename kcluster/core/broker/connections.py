@@ -259,7 +259,7 @@ class ClientConnections:
                 return
             calls.popleft()
             if self.request_log is not None:
-                self.request_log.end(first, turn)
+                self.request_log.end(first, turn, is_faulty=self.has_client_fault)
             if first.mute_ms:
                 before = self.throttled
                 self.throttled = monitoring.ThrottleCounters(

@@ -210,8 +210,7 @@ class RequestFaults(msgspec.Struct, eq=False, kw_only=True):
             for topic in request.topic_data:
                 for data in topic.partition_data:
                     self._first_batches.remember(topic, data, turn.now_ms)
-        if fault.close or (fault.error and has_no_response):
-            # With acks=0, a closed connection tells the client that there was an error.
+        if fault.close:
             call.close_connection(turn)
             return rest
         if fault.no_answer:
@@ -219,6 +218,9 @@ class RequestFaults(msgspec.Struct, eq=False, kw_only=True):
         key = call.header.api_key
         version = call.header.api_version
         refused = error_response(key, request, fault.error, ErrorCode(fault.error).name, version)
+        if has_no_response:
+            call.fail_without_response(turn, refused)
+            return rest
         if rest is None:
             self.add_current_leaders(call, refused)
             call.respond(turn, refused)

@@ -128,14 +128,15 @@ class RequestLog:
             topics = list(dict.fromkeys([*failed, *entry.line.names.get("topic", ())]))
             entry.line.names["topic"] = topics[:NAMES_MAX] + ["..."] * (len(topics) > NAMES_MAX)
 
-    def end(self, request: OpenRequest, turn: Turn) -> None:
-        """Record that the response to a request is sent, or that it needs none."""
+    def end(self, request: OpenRequest, turn: Turn, *, is_faulty: bool) -> None:
+        """Record that the response to a request is sent, or that it needs none. `is_faulty` says
+        that a fault of the connection may keep the response from the client."""
         header = getattr(request, "header", None)  # The fast path and SASL's tokens have none.
         entry = (
             self._open.pop((request.connection, header.correlation_id), None) if header else None
         )
         if entry is not None and entry.needs_last_line:
-            self._add_line(entry.line, "", entry.begun_ms, turn)
+            self._add_line(entry.line, "faulty" if is_faulty else "", entry.begun_ms, turn)
 
     def read(self, message: ReadRequestLog, turn: Turn) -> RequestLines:
         """Return the lines that the reader lacks, and keep the log for another `LEASE_MS`."""

@@ -19,8 +19,9 @@ STALL_MS: Final = 10_000
 
 Role: TypeAlias = Literal["leader", "follower", "offline"]
 
-RequestOutcome: TypeAlias = Literal["", "waiting", "closed"]
-"""A request is done (""), still waits, or has lost its connection before it got a response."""
+RequestOutcome: TypeAlias = Literal["", "waiting", "closed", "faulty"]
+"""A request is done (""), still waits, or has lost its connection before it got a response. It is
+"faulty" if it is done, but `kcluster fault clients` may delay or drop its response."""
 
 
 class DescribeReplicas(msgspec.Struct, frozen=True, tag=True):

@@ -21,6 +21,10 @@ from tests.support.waiting import wait_until
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 
 
+def wait_for_note(folder: Path, text: str) -> None:
+    wait_until(lambda: text in (folder / "notes").read_text(), text)
+
+
 @contextmanager
 def request_log(cluster: Cluster, folder: Path) -> Iterator[Callable[[str], str]]:
     """Yield a function that waits for a line with a pattern, and returns all lines so far."""
@@ -38,7 +42,7 @@ def request_log(cluster: Cluster, folder: Path) -> Iterator[Callable[[str], str]
         subprocess.Popen(command, stdout=stdout, stderr=stderr) as process,
     ):
         try:
-            wait_until(lambda: "records requests" in notes.read_text(), "the broker records")
+            wait_for_note(folder, "records requests")
             yield wait_for
         finally:
             process.send_signal(signal.SIGINT)
@@ -90,10 +94,56 @@ def test_a_delayed_request_waits_and_ends_with_its_whole_duration(
     assert "connection closed" not in text
 
 
+def test_a_request_whose_response_a_fault_may_drop_is_not_ok(
+    live_home: object, tmp_path: Path
+) -> None:
+    with Cluster(1) as cluster, request_log(cluster, tmp_path) as wait_for:
+        cluster.topic("orders")
+        fault = kcluster("fault", "clients", "1", "--only", "answers", "-c", cluster.name)
+        assert fault.returncode == 0, fault.stderr
+        producer = Producer({"bootstrap.servers": cluster.bootstrap, "client.id": "shop"})
+        producer.produce("orders", b"book")
+        text = wait_for(r"client=shop ApiVersions v\d+ responded on a faulty connection after")
+        assert not re.search("client=shop .* ok ", text)
+        wait_for_note(tmp_path, "lines show only what brokers see")
+        cluster.heal()
+        assert producer.flush(30) == 0
+        del producer
+        wait_for(r"client=shop Produce v\d+ topic=orders ok ")
+
+
+def test_an_injected_error_is_named_although_acks_0_has_no_response(
+    live_home: object, tmp_path: Path
+) -> None:
+    with Cluster(1) as cluster, request_log(cluster, tmp_path) as wait_for:
+        cluster.topic("orders")
+        cluster.fault.request("Produce", error="NOT_ENOUGH_REPLICAS")
+        producer = Producer({"bootstrap.servers": cluster.bootstrap, "acks": 0})
+        producer.produce("orders", b"book")
+        producer.flush(30)
+        del producer
+        wait_for("topic=orders NOT_ENOUGH_REPLICAS connection closed")
+
+
+@pytest.mark.extended
+def test_the_reader_is_told_once_why_a_broker_has_no_lines(
+    live_home: object, tmp_path: Path
+) -> None:
+    with Cluster(1) as cluster, request_log(cluster, tmp_path):
+        cluster.pause(1)
+        wait_for_note(tmp_path, "broker 1 is paused")
+        cluster.kill(1)
+        wait_for_note(tmp_path, "broker 1 is killed")
+        assert kcluster("down", "-c", cluster.name).returncode == 0
+        wait_for_note(tmp_path, f"there is no cluster {cluster.name}")
+    assert (tmp_path / "notes").read_text().count("broker 1 is killed") == 1
+
+
 def test_why_shows_the_follower_that_acknowledges_nothing(live_home: object) -> None:
     with Cluster(2) as cluster:
         orders = cluster.topic("orders", num_partitions=1, replication_factor=2)
         orders.send("book")
+        assert "its own log ends at 1" in kcluster("why", "orders-0", "-c", cluster.name).stdout
         follower = cluster.pause(follower_of=orders)
         with cluster.producer(acks=1) as producer:
             producer.send(orders, "pen")
