@@ -39,8 +39,9 @@ MODULES = {
     "ClientSettings": "kcluster.supervisor_client.client_settings",
     "Faults": "kcluster.cluster.faults",
     "InjectedFault": "kcluster.cluster.faults",
+    "Partition": "kcluster",
 }
-"""The classes of the Python API that no package exports, with their released modules."""
+"""The classes for clusters that `kcluster.cluster` does not export, with their released modules."""
 
 PYTEST = "python -m pytest -p no:cacheprovider"
 MAVEN_TEST = "mvn -B --no-transfer-progress test"
@@ -133,17 +134,18 @@ def names_in(reference: str) -> str:
     listing = ""
     package = "kcluster.cluster"
     for title, text in re.findall(r"^###? (.+)\n((?:(?!###? ).*\n)*)", reference, re.MULTILINE):
-        if title == "Clients" or "kcluster.client" in title:
+        if title == "Clients":
             package = "kcluster.client"
-        elif "kcluster.cluster" in title:
-            package = "kcluster.cluster"
+        elif named := re.search(r"\bkcluster(\.client|\.cluster|$)", title):
+            package = named[0]
         name = title.removeprefix(f"{package}.")
         attributes = text.split("\n#### ")[0].rpartition("these attributes:")[2]
         members = re.findall(r"^- `(\w+)[`:]", attributes, re.MULTILINE)
         for method, code in re.findall(r"^#### \w+\.(\w+)\n\n```.*\n([^`]*)", text, re.MULTILINE):
             members.append(f"{method}({' '.join(re.findall(PARAMETER, code))})")
         if members and name.isidentifier():
-            listing += f"{MODULES.get(name, package)}.{name}: {' '.join(members)}\n"
+            module = MODULES.get(name, package) if package == "kcluster.cluster" else package
+            listing += f"{module}.{name}: {' '.join(members)}\n"
     return listing
 
 
