@@ -28,6 +28,7 @@ from tests.support.live.authenticating import signs_in
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
 from tests.support.live.raw_authentication import RawClient
+from tests.support.world.descriptors import more_descriptors
 
 pytestmark = pytest.mark.live
 
@@ -189,7 +190,7 @@ def test_a_thousand_wrong_passwords_disturb_nobody(guarded: LiveCluster) -> None
     assert write(producer, topic) == 0
     [pid] = [state.pid for state in guarded.states() if state.id == 1]
     before = rss_bytes(pid)
-    with contextlib.ExitStack() as stack:
+    with more_descriptors(1000), contextlib.ExitStack() as stack:
         guesses = []
         for number in range(1, 1001):
             client = RawClient(guarded.bootstrap.split(",")[0])
