@@ -14,21 +14,21 @@ pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
 
 RECORDS = 2_000
 
-Write = Callable[[Cluster, str], None]
-"""Writes RECORDS records of 100 bytes without a key to a topic."""
+Write = Callable[[Cluster, str, int], None]
+"""Writes RECORDS records of 100 bytes without a key to a topic, with this batch size."""
 
 
-def by_java(cluster: Cluster, topic: str) -> None:
+def by_java(cluster: Cluster, topic: str, batch_size: int) -> None:
     shape = ["--topic", topic, "--num-records", str(RECORDS), "--record-size", "100"]
-    config = ["acks=all", f"bootstrap.servers={cluster.bootstrap}"]
+    config = ["acks=all", f"batch.size={batch_size}", f"bootstrap.servers={cluster.bootstrap}"]
     out = tools.run(
         "ProducerPerformance", *shape, "--throughput", "-1", "--command-property", *config
     )
     assert f"{RECORDS} records sent" in out
 
 
-def by_python(cluster: Cluster, topic: str) -> None:
-    with cluster.producer(batch_bytes=16_384) as producer:
+def by_python(cluster: Cluster, topic: str, batch_size: int) -> None:
+    with cluster.producer(batch_size=batch_size) as producer:
         for _ in range(RECORDS):
             producer.send(topic, b"x" * 100)
 
@@ -56,7 +56,7 @@ def test_batches_that_are_too_large_are_split(
 ) -> None:
     topic = f"small-{write.__name__}"
     cluster.topic(topic, partitions=1, config={"max.message.bytes": "2000"})
-    write(cluster, topic)
+    write(cluster, topic, 16_384)
     assert counts(cluster, topic) == {0: RECORDS}
 
 
@@ -64,7 +64,9 @@ def test_a_partition_without_a_leader_gets_no_records(cluster: Cluster, write: W
     topic = f"lone-{write.__name__}"
     cluster.topic(topic, partitions=3, replicas=1)
     dead = cluster.kill(leader_of=f"{topic}-1")
-    write(cluster, topic)
+    # Java draws a partition at random after one or two batches (KIP-794, `BuiltInPartitioner`).
+    # With small batches, it draws too often to miss a partition by chance.
+    write(cluster, topic, 1_024)
     cluster.start(dead)
     cluster.wait_for_leader(f"{topic}-1")
     partition_counts = counts(cluster, topic)
