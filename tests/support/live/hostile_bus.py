@@ -11,6 +11,7 @@ strangers from doing so is the directory.
 
 from __future__ import annotations
 
+import enum
 import random
 import types
 import typing
@@ -51,6 +52,8 @@ def any_value(kind: Any, source: random.Random) -> Any:
         }
     if origin is tuple:
         return tuple(any_value(part, source) for part in typing.get_args(kind))
+    if isinstance(kind, enum.EnumType):
+        return source.choice(list(kind))
     if isinstance(kind, type) and issubclass(kind, tuple):  # a NamedTuple
         return kind(*(any_value(hint, source) for hint in typing.get_type_hints(kind).values()))
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
