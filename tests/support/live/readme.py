@@ -14,8 +14,9 @@ from tests.server_logs import LOG_LINKS_VARIABLE
 from tests.support.live.pseudo_terminal import SEEN_S, Pty
 from tests.support.pages import README, ROOT, blocks
 
-HIDDEN_VARIABLES = ("KCLUSTER_", "XDG_", "PYTHON", "PYTEST_", "MAKE", "SUITE")
-"""Prefixes of the variables by which the environment of the tests would show through."""
+HIDDEN_VARIABLES = ("KCLUSTER_", "XDG_", "PYTHON", "PYTEST_", "MAKE", "SUITE", "TESTS_")
+"""Prefixes of the variables by which the environment of the tests would show through. Those with
+TESTS_ name the fork servers, which would run this checkout and Python instead of the reader's."""
 
 DOWN_KEY = b"\x1b[B"
 
