@@ -321,6 +321,8 @@ def _make_command_runnable(rest: str) -> str:
     """Return "kcluster " followed by `rest`, rewritten if `rest` begins with a command name."""
     word = re.match(r"[a-z-]+", rest)
     assert word is not None
+    if word[0].startswith("kafka-"):  # Kafka's scripts have their own options for the cluster.
+        return f"{program_name()} {rest}"
     if word[0] not in COMMANDS:
         return f"kcluster {rest}"
     return f"{program_name()} {_add_cluster_options(word[0], rest)}"

@@ -47,6 +47,12 @@ def test_without_an_active_environment_the_path_is_needed(venv: Path) -> None:
     assert completed.stdout.startswith("kcluster ")
 
 
+def test_a_script_of_kafka_gets_the_path_but_not_our_options(venv: Path) -> None:
+    command_hints.remember_command_line(["topics", "-c", "other"])
+    hint = command_hints.make_hints_runnable("kcluster kafka-topics --list")
+    assert hint == ".venv/bin/kcluster kafka-topics --list"
+
+
 def test_an_active_environment_needs_no_path(venv: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", f"{venv}:/usr/bin")
     assert command_hints.program_name() == "kcluster"

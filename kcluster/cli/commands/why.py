@@ -148,6 +148,10 @@ def _partitions_named(
     partition = parse_partition_name(name)
     kind = "partition" if partition else "topic"
     topic = partition.topic if partition else name
+    if numbers := [tp.partition for tp in stored_partitions if tp.topic == topic]:
+        why = f"the last partition of that topic is {topic}-{max(numbers)}"
+        hint = command_with_name("why", topic, f" -c {cluster}")
+        raise NotFound(f"there is no {kind} {name}", why, hint)
     similar = similar_names(topic, {tp.topic for tp in stored_partitions})
     why = f"similar topics: {', '.join(similar)}" if similar else "no stored event is about it"
     raise NotFound(f"there is no {kind} {name}", why, f"kcluster topic ls -c {cluster}")

@@ -175,4 +175,7 @@ def guess_option(name: Words, flag: str, command: Any) -> str | None:
     long = [own for own in _options_by_flag(command) if own.startswith("--")]
     # The value of --password is no name of a file.
     harmless = [own for own in long if own not in (*DELETING_OPTIONS, f"{flag}-file")]
-    return next(iter(difflib.get_close_matches(flag, harmless, 1, SIMILARITY_MIN)), None)
+    # The dashes would make short names look alike, such as --tail and --tls.
+    names = [own.removeprefix("--") for own in harmless]
+    similar = difflib.get_close_matches(flag.removeprefix("--"), names, 1, SIMILARITY_MIN)
+    return f"--{similar[0]}" if similar else None

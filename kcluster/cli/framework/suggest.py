@@ -222,7 +222,8 @@ def _guess_commands(typed: Words, tail: Words, commands: CommandTree) -> Iterato
         is_unsafe = similar != word and commands.traits([*group, similar]).deletes
         yield CommandCandidate([*group, similar], below[1:], ["--help"] if is_unsafe else tail)
     elif group:
-        yield CommandCandidate([*group, "describe"], below, tail)
+        # With several words, the first may be a verb, as in `group offset-delete billing`.
+        yield CommandCandidate([*group, "describe"] if len(below) == 1 else group, below, tail)
 
 
 def _reorder_verb_and_noun(typed: Words) -> Words:

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from kcluster.basics.addresses import LOOPBACK_HOSTS
-from kcluster.basics.command_hints import program_name, shell_quote
+from kcluster.basics.command_hints import shell_quote
 from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.directories import list_recorded_clusters
@@ -140,9 +140,7 @@ def _fill(why: str, command: str, values: Mapping[str, str]) -> tuple[str, str]:
         name = command.partition("kcluster ")[2].split()[0]
         why = f"`kcluster {name}` does this, and your line names no {missing[0]} for it"
         command = f"kcluster {name} --help"
-    # `make_hints_runnable` does this only for kcluster's own commands.
-    command = command.replace("kcluster kafka-", "{program} kafka-")
-    return why, command.format_map(texts | {"program": program_name()})
+    return why, command.format_map(texts)
 
 
 def _local_cluster_at(bootstrap: str) -> str | None:

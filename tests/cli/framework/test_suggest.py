@@ -87,6 +87,8 @@ DELETING = {name for name, traits in TRAITS.items() if traits.deletes}
         ("topic create orders --partition=3", "topic create orders --partitions 3"),
         ("status --wach", "status --watch"),
         ("events --tls --user alice -c other --ca=a.pem", "events -c other"),
+        ("consume orders --grpe book", "consume orders --grep book"),
+        ("consume orders --tail 5", "consume --help"),
         ("status --wach --nonsense", "status --help"),
         ("-c other status", "status -c other"),
         ("-c other kill 2", "kill-broker 2 -c other"),
@@ -106,6 +108,7 @@ DELETING = {name for name, traits in TRAITS.items() if traits.deletes}
         # rpk
         ("rpk topic create orders -p 3", "topic create orders -p 3"),
         ("topic consume orders -n 3", "consume orders --from start -n 3"),
+        ("group offset-delete billing", "group --help"),
         ("container start -n 3", "up -n 3"),
         ("security user create alice", "user add alice"),
         ("topic create orders -c a=1", "topic create orders -X a=1"),

@@ -235,7 +235,11 @@ def test_ctrl_c_ends_repeated_kills_with_their_report(cluster: LiveCluster) -> N
 def test_a_partition_that_never_was_is_unknown(cluster: LiveCluster, topic: str) -> None:
     result = kcluster("why", f"{topic}-1", "-c", "live")
     assert result.returncode == 4
-    assert result.stderr.splitlines()[0] == f"error: there is no partition {topic}-1"
+    assert result.stderr.splitlines() == [
+        f"error: there is no partition {topic}-1",
+        f"the last partition of that topic is {topic}-0",
+        f"try: kcluster why {topic} -c live",
+    ]
     lines = ok("why", f"{topic}-0", "-c", "live", "--since", "0").splitlines()
     assert [line for line in lines[1:] if " to follower " not in line] == []
 
