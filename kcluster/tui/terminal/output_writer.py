@@ -52,10 +52,11 @@ class OutputWriter:
         with self._changed:
             self._changed.wait_for(lambda: not (self._unwritten or self._is_writing), timeout_s)
 
-    def close(self, last: bytes = b"") -> None:
+    def close(self, last: bytes = b"", *, before_last: Callable[[], None] = lambda: None) -> None:
         """Discard the unwritten output, queue `last` as the final bytes, and ignore further
-        writes."""
+        writes. While `before_last` runs, the thread takes neither old bytes nor the final ones."""
         with self._changed:
+            before_last()
             self._unwritten[:] = last
             self._is_open = False
             self._changed.notify_all()

@@ -169,13 +169,17 @@ class TuiShutdownGuard(ShutdownGuard):
     def _restore_terminal(self) -> None:
         if self._modes is None or not self.is_drawing or _is_in_background():
             return
-        self.output_writer.close(RESTORE)
-        # The flush makes room in a terminal that does not read. The terminal finds `RESTORE` when
-        # it reads again.
+        self.output_writer.close(RESTORE, before_last=_flush_terminal)
         with contextlib.suppress(termios.error):
-            termios.tcflush(0, termios.TCIOFLUSH)
             termios.tcsetattr(0, termios.TCSANOW, self._modes)
         self.output_writer.drain(RESTORE_S)
+
+
+def _flush_terminal() -> None:
+    """Discard what the terminal has not read. That makes room for `RESTORE` in a terminal that does
+    not read now. After `RESTORE`, it could discard that too."""
+    with contextlib.suppress(termios.error):
+        termios.tcflush(0, termios.TCIOFLUSH)
 
 
 def _is_in_background() -> bool:
