@@ -54,7 +54,10 @@ class OutputWriter:
 
     def close(self, last: bytes = b"", *, before_last: Callable[[], None] = lambda: None) -> None:
         """Discard the unwritten output, queue `last` as the final bytes, and ignore further
-        writes. While `before_last` runs, the thread takes neither old bytes nor the final ones."""
+        writes.
+
+        `before_last` is called first. The writer's thread cannot begin another piece of the output
+        between that call and the queueing of `last`."""
         with self._changed:
             before_last()
             self._unwritten[:] = last

@@ -176,8 +176,9 @@ class TuiShutdownGuard(ShutdownGuard):
 
 
 def _flush_terminal() -> None:
-    """Discard what the terminal has not read. That makes room for `RESTORE` in a terminal that does
-    not read now. After `RESTORE`, it could discard that too."""
+    """Discard what the terminal has not read, so that a full terminal has room for `RESTORE`.
+
+    The flush must come before `RESTORE` is written, or it could discard that sequence too."""
     with contextlib.suppress(termios.error):
         termios.tcflush(0, termios.TCIOFLUSH)
 
