@@ -582,7 +582,7 @@ class TransactionTimedOut(Trace, frozen=True):
 
 class ProducerFenced(Trace, frozen=True):
     """The transaction coordinator aborts the open transaction of a producer, because another
-    producer has begun to use its transactional id."""
+    producer has begun to use its transactional id, or because its state may have been lost."""
 
     transactional_id: str
 

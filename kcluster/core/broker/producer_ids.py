@@ -46,6 +46,7 @@ class ProducerIds:
         self._deadlines = deadlines
         self._next = 0
         self._end = 0
+        self._first_valid = 0
         self._waiting: dict[ProducerIdWaiter, None] = {}
         self._request = state.first_number
         self._outstanding: set[int] = set()
@@ -70,6 +71,11 @@ class ProducerIds:
             self._deadlines.add(turn, WAIT_MS, waiter)
             self._request_block(turn)
 
+    def skip_ids_below(self, producer_id: int) -> None:
+        """Give out no lower id from now on, not even from a block that is still on its way."""
+        self._first_valid = max(self._first_valid, producer_id)
+        self._next = max(self._next, producer_id)
+
     def retry_block_request(self, turn: Turn) -> None:
         if self._waiting:
             self._request_block(turn)
@@ -91,7 +97,7 @@ class ProducerIds:
         self._outstanding.discard(message.request)
         if message.error or self._next < self._end:
             return
-        self._next = message.first
+        self._next = max(message.first, self._first_valid)
         self._end = message.first + message.count
         self._asked_ms = -(1 << 62)
         while self._waiting and self._next < self._end:

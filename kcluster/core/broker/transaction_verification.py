@@ -8,6 +8,10 @@ Without the request, a batch that arrives after the end of its transaction would
 transaction, which nobody ends: consumers with read_committed would read no further (KAFKA-12671).
 Without the guard, the same could happen when the marker arrives before the response (KAFKA-14884).
 
+A transaction that was open at an unclean election of the partition takes no more batches (TXN-15).
+The log may have lost its abort marker, and the producer's next commit would then commit the aborted
+records too. The refusal makes the producer abort, which ends the old transaction as well.
+
 Sources: KIP-890, Kafka's AddPartitionsToTxnManager and VerificationGuard.
 """
 
@@ -33,6 +37,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.transactions import TransactionCoordinator
     from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
     from kcluster.core.log.unfinished_transactions import VerificationGuard
+    from kcluster.core.replication.replica import Replica
     from kcluster.core.turn import Turn
 
 OnVerified = Callable[["Turn", dict[TopicPartition, ErrorCode]], None]
@@ -62,12 +67,13 @@ class TransactionVerifier(msgspec.Struct, eq=False):
         """Return whether the transaction coordinator must confirm that the partition is in the
         producer's transaction before its next batch is appended. For `adds`, see `verify`."""
         replica = self._state.replicas.get(tp)
-        return (
-            replica is not None
-            and replica.leader is not None
-            and not replica.log.producers.has_verified_transaction(*producer)
-            and (adds or self._state.settings.bool("transaction.partition.verification.enable"))
-        )
+        if replica is None or replica.leader is None:
+            return False
+        if _may_have_lost_marker(replica, producer.id):
+            return True
+        if replica.log.producers.has_verified_transaction(*producer):
+            return False
+        return adds or self._state.settings.bool("transaction.partition.verification.enable")
 
     def verify(
         self,
@@ -135,15 +141,28 @@ class TransactionVerifier(msgspec.Struct, eq=False):
         but the guard has been removed meanwhile."""
         replica = self._state.replicas.get(tp)
         guards = replica.log.producers.transactions.guards if replica is not None else {}
-        if guards.get(producer_id) is not guard:
+        if replica is None or guards.get(producer_id) is not guard:
             # The transaction has ended, or the log was truncated. When the client repeats its
             # request, the result is certain.
             return error or ErrorCode.CONCURRENT_TRANSACTIONS
+        if not error and _may_have_lost_marker(replica, producer_id):
+            # The coordinator has the partition in the transaction, so the abort will reach it.
+            error = ErrorCode.TRANSACTION_ABORTABLE
         if error:
             del guards[producer_id]
         else:
             guard.is_verified = True
         return error
+
+
+def _may_have_lost_marker(replica: Replica, producer_id: int) -> bool:
+    """Whether the producer's open transaction has records from before an unclean election."""
+    election = replica.state.last_unclean_election if replica.state is not None else None
+    log = replica.log
+    first_offset = log.producers.transactions.open.get(producer_id)
+    if election is None or first_offset is None:
+        return False
+    return log.epochs.epoch_of(max(first_offset, log.log_start_offset)) < election.leader_epoch
 
 
 def _partition_errors(

@@ -91,7 +91,7 @@ class TransactionCoordinator(CoordinatorTopic["TransactionShard"]):
             expiration_ms=state.settings.int("transactional.id.expiration.ms"),
             like_kafka=state.settings.like_kafka,
         )
-        return TransactionShard(
+        shard = TransactionShard(
             log=log,
             deadlines=self._deadlines,
             settings=settings,
@@ -100,6 +100,8 @@ class TransactionCoordinator(CoordinatorTopic["TransactionShard"]):
             send=self._bus_requests.send,
             on_end=self.ended.record_end,
         )
+        self._producer_ids.skip_ids_below(shard.first_valid_producer_id)
+        return shard
 
     def topic_definition(self) -> CreatableTopic:
         settings = self._state.settings

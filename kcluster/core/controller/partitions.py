@@ -461,6 +461,7 @@ class PartitionControl:
                 topic, state, replicas, distrusted
             ),
             elects=elects,
+            next_producer_id=self.image.next_producer_id,
         )
 
     def _update_partition(

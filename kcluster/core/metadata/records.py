@@ -103,6 +103,17 @@ class IncompleteEpochs(msgspec.Struct, frozen=True, kw_only=True):
     """The follower that had the records, and reported the leader."""
 
 
+class UncleanElection(msgspec.Struct, frozen=True, kw_only=True):
+    """An election of a leader that may lack committed records, for example after a power loss.
+
+    The fields tell the records and producers from before the election from later ones."""
+
+    leader_epoch: int
+    """The epoch of the elected leader."""
+    next_producer_id: int
+    """The first producer id that the controller had not given to a broker yet."""
+
+
 class PartitionChanged(msgspec.Struct, frozen=True, tag=True):
     """The whole state of a partition. The last such record of a partition applies.
 
@@ -137,6 +148,9 @@ class PartitionChanged(msgspec.Struct, frozen=True, tag=True):
     incomplete_epochs: IncompleteEpochs | None = None
     """Set when a leader is deposed for lacking committed records (INV-23), until all replicas are
     in sync, so that no log has records of these epochs that the others lack."""
+    last_unclean_election: UncleanElection | None = None
+    """The last election that has set `recovering`. It is never cleared, because a transactional
+    producer may return at any time (TXN-8, TXN-15)."""
 
     @property
     def is_reassigning(self) -> bool:

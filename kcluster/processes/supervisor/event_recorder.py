@@ -335,6 +335,6 @@ def describe_trace(trace: t.Trace) -> tuple[str, str] | None:
             cause = f"open for over {timeout} ms"
             return "transaction", f"{id} aborted and its producer fenced: {cause}"
         case t.ProducerFenced(id):
-            cause = "a new producer, an abort command or a restore"
+            cause = "a new producer, an abort command, a restore or an unclean election"
             return "transaction", f"{id} aborted and its producer fenced by {cause}"
     return None

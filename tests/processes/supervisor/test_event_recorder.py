@@ -139,7 +139,8 @@ def test_the_event_of_a_fenced_producer_names_all_possible_causes() -> None:
     described = describe_trace(t.ProducerFenced("billing"))
     assert described == (
         "transaction",
-        "billing aborted and its producer fenced by a new producer, an abort command or a restore",
+        "billing aborted and its producer fenced by a new producer, an abort command, a restore or"
+        " an unclean election",
     )
 
 

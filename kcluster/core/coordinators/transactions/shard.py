@@ -6,8 +6,9 @@ on a state that may be lost. When the outcome of a transaction is committed, `Ma
 in the logs of its partitions. A new coordinator does that again for every transaction that is
 decided and not complete, because it does not know which markers were written.
 
-After the cluster was restored from a snapshot, all producers from before are fenced: the snapshot
-may lack records of their transactions, and epochs that they have got since. Their open transactions
+The log may lack committed records after the restore of a snapshot, or after an unclean election,
+which follows a power loss of all replicas. Clients and partitions may then have epochs and
+transactions that the log has lost, so all producers from before are fenced. Their open transactions
 are aborted, and the next producer with the same transactional id gets a new producer id.
 """
 
@@ -48,7 +49,7 @@ COMMIT_TIMEOUT_MS: Final = 5_000
 """How long a response waits until its record is committed."""
 
 ABORTED_AT_LOAD: Final = 100
-"""How many transactions from before a restore are aborted in the turn in which the shard is loaded.
+"""How many transactions of fenced producers are aborted in the turn in which the shard is loaded.
 `abort_overdue` aborts the others later."""
 
 EXPIRED_PER_TURN: Final = 200
@@ -116,10 +117,8 @@ class TransactionShard(Shard):
         """The entry of each transactional id."""
         self.open: dict[str, TransactionEntry] = {}
         """The ids whose transaction is not complete."""
-        partition = image().partition(log.tp)
-        self._may_lack_records = partition is not None and partition.recovering
-        self._outdated_producer_ids: set[int] = set()
-        """The producer ids that were loaded from a log that may have lost their latest epochs."""
+        self.first_valid_producer_id = _first_valid_producer_id(image(), log.tp)
+        """All lower producer ids are fenced, so `new_producer_id` must not give them."""
         self._next_full_warning_ms = 0
         self._image = image
         self._new_producer_id = new_producer_id
@@ -139,14 +138,12 @@ class TransactionShard(Shard):
                 # not recognize a repeated InitProducerId.
                 stored = msgspec.structs.replace(stored, previous_producer_id=-1)
             self.entries[id] = TransactionEntry(stored)
-            if self._may_lack_records:
-                self._outdated_producer_ids.add(stored.producer.id)
 
     def on_loaded(self, turn: Turn, took_ms: int) -> None:
         has_fenced = False
         for id, entry in self.entries.items():
             stored = entry.transaction
-            is_fenced = self._is_fenced_by_restore(stored.producer)
+            is_fenced = self._is_outdated(stored.producer)
             has_fenced |= is_fenced
             if stored.partitions:
                 self.open[id] = entry
@@ -204,7 +201,7 @@ class TransactionShard(Shard):
         if (
             old is not None
             and expected is None
-            and self._may_have_later_epochs(old.producer)
+            and self._is_outdated(old.producer)
             and transaction.next_state(TransactionEvent.INITIALIZE, old) is State.EMPTY
         ):
             old = None  # the producer gets a new id, so that no epoch is given twice (TXN-8)
@@ -396,7 +393,7 @@ class TransactionShard(Shard):
                 # Too few replicas are in sync. The abort is tried again in the next round.
                 break
             aborted += 1
-            if self._is_fenced_by_restore(new.producer):
+            if self._is_outdated(new.producer):
                 turn.trace(traces.ProducerFenced(id))
             else:
                 turn.trace(traces.TransactionTimedOut(id, new.timeout_ms))
@@ -445,20 +442,16 @@ class TransactionShard(Shard):
         """Whether the last record of an id is not committed yet."""
         return entry.end_offset > self.log.high_watermark
 
-    def _is_fenced_by_restore(self, producer: ProducerIdAndEpoch) -> bool:
-        """Whether the producer began before the cluster was restored from a snapshot (TXN-5)."""
-        return 0 <= producer.id < self._image().fenced_producer_ids_end
-
-    def _may_have_later_epochs(self, producer: ProducerIdAndEpoch) -> bool:
-        """Whether clients and partitions may have epochs of a producer id that the log has lost."""
-        return self._is_fenced_by_restore(producer) or producer.id in self._outdated_producer_ids
+    def _is_outdated(self, producer: ProducerIdAndEpoch) -> bool:
+        """Whether the producer began before a restore or an unclean election (TXN-5)."""
+        return 0 <= producer.id < self.first_valid_producer_id
 
     def _committed_state(
         self, id: str, producer: ProducerIdAndEpoch | None
     ) -> TransactionMetadata | None:
         """Return the committed state of a transactional id. Raises ApiError while its last record
-        is not committed, and when the producer that makes the request began before a restore."""
-        if producer is not None and self._is_fenced_by_restore(producer):
+        is not committed, and when the producer that makes the request is outdated."""
+        if producer is not None and self._is_outdated(producer):
             raise ApiError(ErrorCode.PRODUCER_FENCED)
         entry = self.entries.get(id)
         if entry is None:
@@ -523,6 +516,14 @@ class TransactionShard(Shard):
         if decided.ahead:
             prepared = prepared.with_highest_epoch()
         self._store_state(turn, id, transaction.complete_transaction(prepared, turn.wall_ms), None)
+
+
+def _first_valid_producer_id(image: ClusterImage, tp: TopicPartition) -> int:
+    """Return the lowest producer id of which this partition cannot have lost a record."""
+    state = image.partition(tp)
+    if state is None or state.last_unclean_election is None:
+        return image.fenced_producer_ids_end
+    return max(image.fenced_producer_ids_end, state.last_unclean_election.next_producer_id)
 
 
 def _deadline_clock_ms(turn: Turn) -> int:

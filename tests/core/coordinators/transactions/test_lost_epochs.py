@@ -6,6 +6,7 @@ import pytest
 
 from kcluster.core.coordinators.transactions.markers import RETRY_MS
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch, State
+from kcluster.core.metadata.records import UncleanElection
 from kcluster.errors import ErrorCode
 from tests.support.core.coordinators.transactions.playbook import (
     A0,
@@ -19,6 +20,7 @@ from tests.support.core.coordinators.transactions.playbook import (
 
 HIGHEST_EPOCH = 32767
 NEW_PRODUCER = ProducerIdAndEpoch(100, 0)
+ELECTION = UncleanElection(leader_epoch=0, next_producer_id=NEW_PRODUCER.id)
 FENCED = [ErrorCode.PRODUCER_FENCED]
 
 
@@ -71,16 +73,17 @@ def test_a_fenced_coordinator_aborts_and_completes_nothing() -> None:
 def test_after_a_lossy_election_only_the_first_new_producer_gets_a_new_id() -> None:
     """TXN-8. If an epoch were given twice, a partition would drop new batches as duplicates, or
     commit the open transaction of the earlier producer with them."""
-    coordinator = Coordinator(stored(State.COMPLETE_COMMIT), is_recovering=True)
+    coordinator = Coordinator(stored(State.COMPLETE_COMMIT), election=ELECTION)
     for epoch in (0, 1):
         coordinator.initialize()
         assert coordinator.commit() == [ProducerIdAndEpoch(NEW_PRODUCER.id, epoch)]
         assert coordinator.initialize(PRODUCER) == FENCED
 
 
-def test_after_a_lossy_election_the_current_producer_goes_on_and_a_zombie_does_not() -> None:
-    """TXN-5."""
-    coordinator = Coordinator(stored(State.COMPLETE_COMMIT), is_recovering=True)
-    assert coordinator.initialize(ProducerIdAndEpoch(PRODUCER.id, PRODUCER.epoch - 1)) == FENCED
-    coordinator.add(A0)
-    assert coordinator.commit() == [ErrorCode.NONE]
+def test_after_a_lossy_election_all_earlier_producers_are_fenced() -> None:
+    """TXN-5. The last producer in the log may have had a successor, whose record is lost."""
+    coordinator = Coordinator(stored(State.COMPLETE_COMMIT), election=ELECTION)
+    for epoch in (PRODUCER.epoch - 1, PRODUCER.epoch, PRODUCER.epoch + 1):
+        survivor = ProducerIdAndEpoch(PRODUCER.id, epoch)
+        assert coordinator.initialize(survivor) == FENCED
+        assert coordinator.add(A0, producer=survivor) == FENCED

@@ -93,11 +93,11 @@ class Coordinator:
         settings: TransactionSettings | None = None,
         version: int = 2,
         fenced: int = 0,
-        is_recovering: bool = False,
+        election: r.UncleanElection | None = None,
     ) -> None:
         """`transactions` are the records of `ID`, all committed. `version` is the level of the
         feature `transaction.version`. Producers with ids below `fenced` began before a restore.
-        `is_recovering` says that the coordinator was elected although its log may lack records."""
+        `election` is the last unclean election of the coordinator's partition."""
         batch = [records.state_record(ID, transaction) for transaction in transactions]
         self.log = log or FakeShardLog(batch, len(batch))
         self.turn = Turn()
@@ -111,7 +111,7 @@ class Coordinator:
             self.image.replay(r.TopicCreated(topic, topic_id))
         for tp, leader in LEADERS.items():
             self.lead(tp, leader)
-        self.lead(self.log.tp, 1, is_recovering=is_recovering)
+        self.lead(self.log.tp, 1, election=election)
         self.markers: list[Marker] = []
         """The requests to leaders that are not answered."""
         self.next_producer_id: int | ErrorCode = 100
@@ -137,7 +137,9 @@ class Coordinator:
             self._again = slice(len(batch), len(self.log.records))
             self.commit()
 
-    def lead(self, tp: TopicPartition, leader: int, *, is_recovering: bool = False) -> None:
+    def lead(
+        self, tp: TopicPartition, leader: int, *, election: r.UncleanElection | None = None
+    ) -> None:
         replicas = [1, 2, 3]
         topic_id = TOPIC_IDS[tp.topic]
         self.image.replay(
@@ -149,7 +151,7 @@ class Coordinator:
                 leader=leader,
                 leader_epoch=0,
                 partition_epoch=0,
-                recovering=is_recovering,
+                last_unclean_election=election,
             )
         )
 
