@@ -31,12 +31,12 @@ BOUND_MS = 60_000
 class Brokers:
     """A simulated cluster, and a client that sends one request at a time."""
 
-    def __init__(self, seed, *, replicas=BROKERS):
+    def __init__(self, seed, *, replicas=BROKERS, settings=None):
         self.sim = SimCluster(
             seed,
             make_broker=make_broker,
             make_controller=make_controller,
-            settings={"transaction.state.log.num.partitions": "3"},
+            settings={"transaction.state.log.num.partitions": "3", **(settings or {})},
         )
         self.sim.start_all()
         self.client = SimClient(self.sim, "client", ClientHistory())
@@ -195,3 +195,9 @@ def test_kills_and_a_power_loss_of_one_replica_fence_nobody(version):
             brokers.restart([id], brokers.sim.lose_power)
 
     assert sweep_twice(brokers, version, fault) == [(0, 0)] * 2
+
+
+def test_a_power_loss_of_all_brokers_fences_nobody_if_each_record_is_synced():
+    brokers = Brokers(1, settings={"log.flush.interval.messages": "1"})
+    refusals = sweep_twice(brokers, 2, lambda: brokers.restart(BROKERS, brokers.sim.lose_power))
+    assert refusals == [(0, 0)] * 2

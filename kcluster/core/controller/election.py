@@ -38,7 +38,7 @@ import msgspec
 from kcluster.basics.partitions import NO_LEADER
 from kcluster.core.controller import reassignment
 from kcluster.core.controller.reassignment import ReplicaAssignment
-from kcluster.core.metadata.records import PartitionChanged, UncleanElection
+from kcluster.core.metadata.records import PartitionChanged
 
 
 class ElectionRules(msgspec.Struct, frozen=True):
@@ -56,8 +56,6 @@ class ElectionRules(msgspec.Struct, frozen=True):
     elects: bool = True
     """Whether leaders may be elected now. False while the cluster starts and waits for its brokers
     to register: a partition that loses its leader then gets no new one yet."""
-    next_producer_id: int = 0
-    """The first producer id that no broker has got yet. An unclean election records it."""
 
 
 ElectionSource: TypeAlias = Literal["", "isr", "elr", "unclean", "lossy", "preferred", "none"]
@@ -105,7 +103,6 @@ def next_partition_state(
     elected_from: ElectionSource = ""
     is_under_replicated = len(new_isr) < len(replicas)
     recovering = state.recovering and is_under_replicated
-    last_unclean_election = state.last_unclean_election
     if leader not in new_isr or leader == resigned:
         leader = NO_LEADER
     if preferred in new_isr and rules.can_lead(preferred):
@@ -129,9 +126,6 @@ def next_partition_state(
             new_isr = [leader]
             elr = []
             recovering = True
-            last_unclean_election = UncleanElection(
-                leader_epoch=state.leader_epoch + 1, next_producer_id=rules.next_producer_id
-            )
             stays_known = elected_from == "lossy" and min_isr > 1
             last_known_elr = [id for id in last_known_elr if id != leader and stays_known]
     if leader == state.leader:
@@ -154,7 +148,7 @@ def next_partition_state(
         adding=assignment.adding,
         removing=assignment.removing,
         incomplete_epochs=state.incomplete_epochs if is_under_replicated else None,
-        last_unclean_election=last_unclean_election,
+        last_unclean_election=state.last_unclean_election,
     )
     if after == state:
         return None

@@ -37,7 +37,7 @@ from kcluster.core.controller.log_comparison import LogComparison, PartitionKey
 from kcluster.core.controller.partition_traces import partition_traces
 from kcluster.core.controller.reassignment import ReplicaAssignment
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage, TopicImage
-from kcluster.core.metadata.records import IncompleteEpochs, PartitionChanged
+from kcluster.core.metadata.records import IncompleteEpochs, PartitionChanged, UncleanElection
 from kcluster.core.traces import ControllerCause, IsrRefused, LogBehind
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.bus.servers import IsrChange, IsrOutcome, LogEnd, RecordsMissing
@@ -461,7 +461,6 @@ class PartitionControl:
                 topic, state, replicas, distrusted
             ),
             elects=elects,
-            next_producer_id=self.image.next_producer_id,
         )
 
     def _update_partition(
@@ -541,7 +540,13 @@ class PartitionControl:
     ) -> None:
         if outcome is None:
             return
-        decision.add(outcome.state)
+        new_state = outcome.state
+        if self._may_lose_records(topic, state, outcome):
+            election = UncleanElection(
+                leader_epoch=new_state.leader_epoch, next_producer_id=self.image.next_producer_id
+            )
+            new_state = msgspec.structs.replace(new_state, last_unclean_election=election)
+        decision.add(new_state)
         for id in set(state.replicas).difference(outcome.state.replicas):
             self._forget_replica_log(id, _partition_key(state))
         if outcome.elected_from == "none" and not self.is_starting:
@@ -554,6 +559,24 @@ class PartitionControl:
             self._lost.add(_partition_key(outcome.state))
         tp = TopicPartition(topic.name, state.partition)
         decision.traces += partition_traces(tp, state, outcome, cause)
+
+    def _may_lose_records(
+        self, topic: TopicImage, state: PartitionChanged, outcome: ElectionResult
+    ) -> bool:
+        """Whether a change of `state` elects a leader that may lack committed records.
+
+        Unclean recovery loses none if each record was synced before it was committed, and a replica
+        that was in sync is undamaged (C2)."""
+        if outcome.elected_from != "lossy":
+            return outcome.elected_from == "unclean"
+        if not self._syncs_each_record(topic) or state.incomplete_epochs is not None:
+            return True
+        were_in_sync = (*state.isr, *state.elr, *state.last_known_elr)
+        logs = [self._reports.get(id, {}).get(_partition_key(state)) for id in were_in_sync]
+        return all(log is None or log.is_damaged for log in logs)
+
+    def _syncs_each_record(self, topic: TopicImage) -> bool:
+        return int(self.settings.topic_value("flush.messages", self._topic_overrides(topic))) == 1
 
     def _forget_replica_log(self, broker_id: int, key: PartitionKey) -> None:
         """Forget the log of a removed replica. If the broker gets a replica again, the log is
@@ -586,9 +609,8 @@ class PartitionControl:
             for id in replicas
             if id in self._reports and self._can_lead_soon(id, key)
         }
-        flush = self.settings.topic_value("flush.messages", self._topic_overrides(topic))
         was_isr_complete = not state.recovering and state.incomplete_epochs is None
-        prefers_in_sync = int(flush) == 1 and was_isr_complete
+        prefers_in_sync = self._syncs_each_record(topic) and was_isr_complete
         # The last leader has left the ISR early if its broker was among the first to register.
         last_leader = state.last_known_leader if state.leader == NO_LEADER else state.leader
         chosen = unclean_recovery.choose_leader(

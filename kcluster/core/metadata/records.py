@@ -149,7 +149,7 @@ class PartitionChanged(msgspec.Struct, frozen=True, tag=True):
     """Set when a leader is deposed for lacking committed records (INV-23), until all replicas are
     in sync, so that no log has records of these epochs that the others lack."""
     last_unclean_election: UncleanElection | None = None
-    """The last election that has set `recovering`. It is never cleared, because a transactional
+    """The last election that may have lost records. It is never cleared, because a transactional
     producer may return at any time (TXN-8, TXN-15)."""
 
     @property
