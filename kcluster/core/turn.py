@@ -77,6 +77,16 @@ class ConnectionClosed(msgspec.Struct):
     """The connection is closed. Replies to it are dropped from now on."""
 
     connection: int
+    address: str = ""
+    cause: str = ""
+    """Why the TCP server has closed it. Empty if the client or the state machine has."""
+
+
+class ConnectionRefused(msgspec.Struct):
+    """The TCP server has closed a new connection before its client could send a request."""
+
+    address: str
+    cause: str
 
 
 class ConnectionFailed(msgspec.Struct):
@@ -125,6 +135,7 @@ class Timer:
 Event = (
     Request
     | ConnectionClosed
+    | ConnectionRefused
     | ConnectionFailed
     | MessageReceived
     | SyncCompleted

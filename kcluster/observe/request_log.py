@@ -12,7 +12,7 @@ from typing import Final
 from kcluster.basics import clock
 from kcluster.basics.command_hints import shell_quote
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.basics.wording import pluralize
+from kcluster.basics.wording import pluralize, printable
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.wire.bus.monitoring import LoggedRequest, ReadRequestLog, RequestLines, RequestOutcome
 from kcluster.wire.bus.servers import ProcessState
@@ -93,9 +93,13 @@ def _describe_gap(last: RequestLines | None, response: RequestLines) -> str:
 def _format_line(broker_id: int, line: LoggedRequest) -> str:
     """Return one line of text, in which a client's names cannot look like other fields."""
     words = [clock.format_time_of_day(line.at_ms), f"broker-{broker_id}"]
-    words += [f"client={shell_quote(line.client_id)}", line.api, f"v{line.version}"]
+    words.append(f"client={shell_quote(line.client_id)}")
+    if line.api:
+        words += [line.api, f"v{line.version}"]
     for label, names in line.names.items():
         words += [f"{label}={shell_quote(name)}" for name in names]
+    if line.close_cause:
+        return " ".join([*words, "disconnected by the broker:", printable(line.close_cause)])
     words += line.errors or ([] if line.outcome else ["ok"])
     if line.outcome:
         words.append(OUTCOMES[line.outcome])

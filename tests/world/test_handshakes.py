@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from kcluster.basics.limits import LIMITS
-from kcluster.core.turn import ConnectionFailed
+from kcluster.core.turn import ConnectionFailed, ConnectionRefused
 from kcluster.processes.datadir.certificate_authority import issue_for_brokers, issue_for_client
 from kcluster.world.epoll_loop import ServerLoop
 from kcluster.world.tcp import kafka_server, tls_handshakes
@@ -90,6 +90,8 @@ def test_clients_that_do_not_finish_their_handshake_are_closed_in_time(
     half.send(client_hello(harness)[:100])
     assert harness.is_closed(silent)
     assert harness.is_closed(half)
+    harness.run_until(lambda: len(harness.core.of(ConnectionRefused)) == 2)
+    assert harness.core.of(ConnectionRefused)[0].cause == "its TLS handshake has timed out"
 
 
 def test_the_client_that_was_silent_for_longest_makes_room_for_a_new_handshake(

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.turn import Append, ConnectionClosed, FileSpan, Request, Turn
+from kcluster.core.turn import Append, ConnectionClosed, ConnectionRefused, FileSpan, Request, Turn
 from kcluster.world.process_table import rss_bytes
 from kcluster.world.tcp import connection, kafka_server, receive_arenas
 from tests.support.world.frames import METADATA, PRODUCE, echo, frame, large_frames
@@ -202,6 +202,7 @@ def test_hostile_lengths_close_the_connection(harness: Any, hostile: bytes) -> N
     client.send(hostile)
     assert harness.is_closed(client)
     harness.run_until(lambda: bool(harness.core.of(ConnectionClosed)))
+    assert harness.core.of(ConnectionClosed)[0].cause
     assert not server.connections
     assert server.queued_bytes == 0
 
@@ -397,6 +398,7 @@ def test_a_disconnected_client_is_reported_once(harness: Any) -> None:
     client.close()
     harness.run_until(lambda: bool(harness.core.of(ConnectionClosed)))
     assert not server.connections
+    assert harness.core.of(ConnectionClosed)[0].cause == ""
     harness.world.reply([], [1])
     assert len(harness.core.of(ConnectionClosed)) == 1
 
@@ -427,6 +429,15 @@ def test_deadlines_close_silent_slow_and_idle_clients(harness: Any) -> None:
         assert (id in server.connections) == (id == 5), "a request in flight is no idleness"
     for client in (silent, half, slow, idle):
         assert harness.is_closed(client)
+    harness.run_until(lambda: len(harness.core.of(ConnectionClosed)) == 4)
+    unused = "it was idle for longer than connections.max.idle.ms"
+    late = "the rest of its request did not arrive in time"
+    assert [event.cause for event in harness.core.of(ConnectionClosed)] == [
+        unused,
+        late,
+        late,
+        unused,
+    ]
 
 
 def test_a_connection_beyond_the_limit_is_closed_at_once_and_logged(
@@ -447,6 +458,9 @@ def test_a_connection_beyond_the_limit_is_closed_at_once_and_logged(
     for client in (second, harness.connect()):
         client.send(frame(b"x"))
         assert harness.read(client, 7) == frame(b"x")
+    assert harness.core.of(ConnectionRefused) == [
+        ConnectionRefused("127.0.0.1", "the broker has reached max.connections")
+    ]
     harness.run_until(lambda: bool(lines))
     assert lines == [
         "connections: 1 refused (max.connections is 2, and there are file descriptors for "

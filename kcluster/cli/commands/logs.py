@@ -48,6 +48,9 @@ def logs(
     out, and so are the TUI and the metrics server. No line has records, passwords or values of
     settings. Brokers are slower while this runs. `kcluster events` says why a member has left.
 
+    A connection that a running broker closes gets a line with the client's address and the cause,
+    such as a failed TLS handshake or a request that is too large.
+
     \b
     kcluster logs 2 coordinator -f
     kcluster logs --requests

@@ -115,7 +115,8 @@ class RequestAdmission:
             connection.held.append(memoryview(bytearray(frame)))
         else:
             self.on_disconnect(connection)
-            broker.connections.close(turn, connection)
+            cause = "the broker cannot serve its request yet, and has no room to keep it"
+            broker.connections.close(turn, connection, cause)
 
     def serve_early_requests(self, turn: Turn) -> None:
         """Serve the requests that waited for the broker to become ready."""

@@ -225,12 +225,14 @@ class Authentication(msgspec.Struct, eq=False, kw_only=True):
             case SaslStage.FAILED:
                 return False
         if not may_pass:
+            has_expired = self._stage is SaslStage.AUTHENTICATED
+            cause = "its SASL session has expired" if has_expired else "it has not authenticated"
             self._stage = SaslStage.FAILED
             if (request_log := self.shared.connections.request_log) is not None:
                 with contextlib.suppress(RemoteProtocolError):
                     header, _ = parse_request_header(frame)
                     request_log.refuse(header, "unauthenticated", turn)
-            self.shared.connections.close(turn, self.connection)
+            self.shared.connections.close(turn, self.connection, cause)
         return may_pass
 
     def _refuse_request(self, frame: memoryview, turn: Turn) -> bool:
@@ -395,6 +397,6 @@ class Authentication(msgspec.Struct, eq=False, kw_only=True):
 
         def refuse_and_close(later_turn: Turn) -> None:
             refuse(later_turn, refused.text)
-            shared.connections.close(later_turn, self.connection)
+            shared.connections.close(later_turn, self.connection, "its authentication has failed")
 
         shared.deadlines.add(turn, delay_ms, DelayedCall(refuse_and_close))

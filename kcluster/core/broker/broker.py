@@ -69,6 +69,7 @@ from kcluster.core.state_watchers import WatchersDue
 from kcluster.core.turn import (
     ConnectionClosed,
     ConnectionFailed,
+    ConnectionRefused,
     Delete,
     DiskOperation,
     Event,
@@ -247,6 +248,9 @@ class BrokerCore:
             LargeRequestDue: self.admission.on_large_request_due,
             MessageReceived: self._dispatch_bus_message,
             ConnectionClosed: self._on_disconnect,
+            ConnectionRefused: lambda event, turn: self.connections.log_close(
+                event.address, event.cause, turn
+            ),
             ConnectionFailed: lambda event, turn: failure_reporter.report_failed_authentication(
                 "", event.address, "", event.cause, turn
             ),
@@ -526,7 +530,11 @@ class BrokerCore:
 
     def _on_disconnect(self, event: ConnectionClosed, turn: Turn) -> None:
         connection = self.connections.on_disconnect(event.connection, turn.now_ms)
-        if connection is not None:
+        if connection is None:
+            self.connections.log_close(event.address, event.cause, turn)
+        else:
+            cause = connection.close_cause or event.cause
+            self.connections.log_close(event.address, cause, turn, connection.client_id)
             self.admission.on_disconnect(connection)
             self.context.read_positions.on_disconnect(connection, turn.now_ms)
         if self.context.used_shares is not None:

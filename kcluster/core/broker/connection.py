@@ -89,6 +89,8 @@ class Connection(msgspec.Struct, eq=False):
     """The number of the injected fault that delays the first request in `held`; 0 for none."""
     client_id: str | None = None
     """The client id in the first request. Clients send the same id in all other requests."""
+    close_cause: str = ""
+    """Why the broker closes the connection; empty if it does not."""
     served_apis: set[int] = set()
     """The keys of the APIs that `RequestOutcomes` has recorded for this connection."""
     user: str = ""

@@ -196,11 +196,11 @@ class Call(msgspec.Struct, eq=False):
         if self.response_filter is not None:
             response = self.response_filter.apply(response)
         self.record_response(turn, response)
-        self.close_connection(turn)
+        self.close_connection(turn, "its Produce request with acks=0 has failed")
 
-    def close_connection(self, turn: Turn) -> None:
+    def close_connection(self, turn: Turn, cause: str) -> None:
         """Close the connection instead of responding."""
-        self._connections.close(turn, self.connection)
+        self._connections.close(turn, self.connection, cause)
 
 
 class AclResponseFilter(Protocol):
@@ -274,15 +274,23 @@ class ClientConnections:
         if number < 0 and not connection.held:
             self.by_number.pop(number, None)
 
-    def close(self, turn: Turn, connection: Connection) -> None:
+    def close(self, turn: Turn, connection: Connection, cause: str) -> None:
         """Close a connection. Responses that were sent before still arrive, and requests that have
-        no response yet never get one."""
+        no response yet never get one. The request log shows `cause`, a clause in which "it" is the
+        client."""
+        connection.close_cause = connection.close_cause or cause
         connection.calls.clear()
         connection.has_one_record = False
         if connection.number >= 0:
             turn.closes.append(connection.number)
         elif self.by_number.pop(connection.number, None) is not None:
             turn.send(connection.bus_id, bus.KafkaResponse())  # a response without a frame
+
+    def log_close(self, address: str, cause: str, turn: Turn, client_id: str | None = None) -> None:
+        """Tell the request log why the broker has closed a TCP connection. Without a cause, the
+        client has closed it."""
+        if cause and self.request_log is not None:
+            self.request_log.note_close(client_id or "", address, cause, turn)
 
     def clear_fast_path_templates(self) -> None:
         """Drop the fast path's request templates of all connections, so that their next requests

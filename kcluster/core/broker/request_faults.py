@@ -104,7 +104,7 @@ class ResponseFault:
             self._faults.add_current_leaders(call, response)
             return response
         if fault.close:
-            call.close_connection(turn)
+            call.close_connection(turn, "an injected fault has matched its request")
             return None
         if fault.no_answer:
             return None
@@ -211,7 +211,7 @@ class RequestFaults(msgspec.Struct, eq=False, kw_only=True):
                 for data in topic.partition_data:
                     self._first_batches.remember(topic, data, turn.now_ms)
         if fault.close:
-            call.close_connection(turn)
+            call.close_connection(turn, "an injected fault has matched its request")
             return rest
         if fault.no_answer:
             return None

@@ -8,6 +8,8 @@ reader, and a slow reader misses lines instead of using memory. When nobody has 
 
 A line has only the fields of a request that `LABELS` lists, and only the error codes of its
 response. So no record, password, token or value of a setting can get into it.
+
+Each TCP connection that the broker closes gets a line too, with the cause (`note_close`).
 """
 
 from __future__ import annotations
@@ -108,6 +110,19 @@ class RequestLog:
         """Record a request whose connection is closed before its body is decoded."""
         line = _new_line(header, {})
         line.errors = [reason]
+        self._add_line(line, "closed", turn.now_ms, turn)
+
+    def note_close(self, client_id: str, address: str, cause: str, turn: Turn) -> None:
+        """Record why the broker has closed a connection."""
+        if client_id == MONITORING_CLIENT_ID:
+            return
+        line = LoggedRequest(
+            client_id=client_id,
+            api="",
+            version=0,
+            names={"address": [address]},
+            close_cause=cause[:NAME_CHARACTERS_MAX],
+        )
         self._add_line(line, "closed", turn.now_ms, turn)
 
     def note_response(

@@ -137,7 +137,7 @@ def _refuse(
         connections.outcomes.record_unsupported(error.header, frame, turn)
         if connections.request_log is not None:
             connections.request_log.refuse(error.header, "UNSUPPORTED_VERSION", turn)
-    connections.close(turn, connection)
+    connections.close(turn, connection, f"its request cannot be decoded: {error}")
 
 
 def _record_request(broker: BrokerContext, call: Call, request: Message, turn: Turn) -> None:

@@ -212,7 +212,7 @@ class TransactionalProduceQueue:
             pending_produce.append(turn, refused)
         else:
             # Another broker may lead the partitions by now (INV-19). The client tries again.
-            call.close_connection(turn)
+            call.close_connection(turn, "the broker may no longer lead the partitions")
 
 
 def _verification_error(error: ErrorCode, call: Call) -> ApiError:

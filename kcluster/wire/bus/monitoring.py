@@ -317,6 +317,8 @@ class LoggedRequest(msgspec.Struct):
     at_ms: int = 0
     """The wall clock time of the outcome."""
     duration_ms: int = 0
+    close_cause: str = ""
+    """Why the broker has closed a connection. Such a line is about no request, and has no `api`."""
 
 
 class RequestLines(msgspec.Struct, frozen=True, tag=True):

@@ -34,6 +34,8 @@ EXHAUSTED: Final = frozenset({errnos.EMFILE, errnos.ENFILE, errnos.ENOBUFS, errn
 ABSENT: Final = frozenset({errnos.EADDRNOTAVAIL, errnos.EAFNOSUPPORT})
 """Errors of `bind` for an address that this machine does not have."""
 
+NO_DESCRIPTOR: Final = "the broker has no file descriptor for another connection"
+
 
 class ListenAddress(msgspec.Struct, frozen=True):
     """An address to listen on."""
@@ -52,14 +54,15 @@ class Acceptor:
         binds: Sequence[ListenAddress],
         loop: Loop,
         on_accepted: Callable[[socket.socket, RequestOrigin], None],
-        on_refused: Callable[[], None],
+        on_refused: Callable[[str, str], None],
     ) -> None:
         """Bind all addresses. Connections are accepted from `start` on.
 
         Raises OSError when a port is in use. An address that this machine does not have is skipped
         and added to `absent`, unless it is the only one: a broker must be able to restart after a
         network has disappeared. `on_accepted` gets each connection. `on_refused` is called for each
-        connection that was closed for lack of a descriptor."""
+        connection that was closed for lack of a descriptor, with the client's address and the
+        cause."""
         self._binds = binds
         self._loop = loop
         self._on_accepted = on_accepted
@@ -145,7 +148,7 @@ class Acceptor:
             return
         if open_files.is_reserved(accepted.fileno()):
             accepted.close()
-            self._refused()
+            self._refused(address[0], NO_DESCRIPTOR)
             return
         accepted.setblocking(False)
         with contextlib.suppress(OSError):
@@ -159,8 +162,9 @@ class Acceptor:
         if self._reserve >= 0:
             os.close(self._reserve)
             with contextlib.suppress(OSError):
-                listening.accept()[0].close()
-                self._refused()
+                accepted, address = listening.accept()
+                accepted.close()
+                self._refused(address[0], NO_DESCRIPTOR)
             self._reserve = _open_reserve_descriptor()
         if self._reserve < 0:
             # The listening sockets stay readable, so without a pause the loop would be busy here.

@@ -46,6 +46,9 @@ READ_BYTES = 16 << 10
 """Replies up to this size are sent from memory, with one system call. The records of larger ones
 are sent from their files."""
 
+SLOW_READER = "it reads its responses too slowly"
+UNREADABLE_FILE = "the records of its response could not be read from their segment file"
+
 _length_at = struct.Struct(">i").unpack_from
 _api_key_at = struct.Struct(">h").unpack_from
 
@@ -243,11 +246,11 @@ class TcpConnection:
                     size = self._stream.receive(self._view[self._end : self._end + room])
         except (BlockingIOError, InterruptedError):
             return
-        except OSError:
-            self.close()
+        except OSError as error:
+            self.close(_describe_socket_error(error))
             return
         if not size:
-            self.close()
+            self.close(cause="")
             return
         if self._buffer is not None:
             frame_part = min(size, missing)
@@ -308,24 +311,17 @@ class TcpConnection:
         while end - position >= 4 and not self.is_closing:
             length = _length_at(data, position)[0]
             if not 0 < length <= self.request_bytes_max:
-                if length >> 16 == TLS_BEGIN and not self._has_framed:
-                    server.post_connection_failure(
-                        self.origin, "it uses TLS, and this cluster does not"
-                    )
-                elif self.request_bytes_max < min(length, server.request_bytes_max):
-                    server.post_connection_failure(
-                        self.origin,
-                        f"its request has {length} bytes, and sasl.server.max.receive.size allows"
-                        f" {self.request_bytes_max} before authentication",
-                    )
-                self.close()
+                self._refuse_length(length)
                 return end
             if (
                 length > LIMITS.other_request_bytes
                 and end - position >= 6
                 and _api_key_at(data, position + 4)[0] != PRODUCE
             ):
-                self.close()
+                self.close(
+                    f"its request has {length} bytes, and only Produce may have more than"
+                    f" {LIMITS.other_request_bytes}"
+                )
                 return end
             frame_end = position + 4 + length
             if frame_end > end:
@@ -347,6 +343,27 @@ class TcpConnection:
                     del server.silent[self.id]
             self.deadline = server.loop.time() + server.idle_s
         return position
+
+    def _refuse_length(self, length: int) -> None:
+        """Close the connection, because no request on it may have this length."""
+        server = self._server
+        if length >> 16 == TLS_BEGIN and not self._has_framed:
+            cause = "it uses TLS, and this cluster does not"
+            server.post_connection_failure(self.origin, cause)
+        elif self.request_bytes_max < min(length, server.request_bytes_max):
+            cause = (
+                f"its request has {length} bytes, and sasl.server.max.receive.size allows"
+                f" {self.request_bytes_max} before authentication"
+            )
+            server.post_connection_failure(self.origin, cause)
+        elif length > 0:
+            cause = (
+                f"its request has {length} bytes, and socket.request.max.bytes allows"
+                f" {server.request_bytes_max}"
+            )
+        else:
+            cause = f"its request has the invalid length {length}"
+        self.close(cause)
 
     def _buffer_remainder(self, rest: memoryview) -> None:
         """Copy `rest` to the start of a new buffer of the connection."""
@@ -410,7 +427,7 @@ class TcpConnection:
                     part = b""
                 if len(part) != size:
                     # The size in the reply's header is wrong.
-                    self.close()
+                    self.close(UNREADABLE_FILE)
                     return
             if part:
                 self._out.append(part)  # type: ignore[arg-type]
@@ -422,7 +439,7 @@ class TcpConnection:
         if self._stream.is_writing or self.is_closed:
             # `_on_writable` sends the rest.
             if self.out_bytes > LIMITS.reply_queue_bytes:
-                self.close()
+                self.close(SLOW_READER)
             return
         self._write()
         if not self.is_closed and (self._buffer is not None or not self._stream.is_reading):
@@ -443,7 +460,7 @@ class TcpConnection:
                     size = stream.send_file(out, budget)
                     if not size:
                         # The file is shorter than the size in the reply's header.
-                        self.close()
+                        self.close(UNREADABLE_FILE)
                         return
                 else:
                     size = stream.send(out)
@@ -452,14 +469,14 @@ class TcpConnection:
                 budget -= size
         except (BlockingIOError, InterruptedError):
             pass
-        except OSError:
-            self.close()
+        except OSError as error:
+            self.close(_describe_socket_error(error))
             return
         if budget != stream.turn_bytes and (self._buffer is None or not self.has_partial_frame):
             self.deadline = self._server.loop.time() + self._server.idle_s
         if out:
             if self.out_bytes > LIMITS.reply_queue_bytes:
-                self.close()
+                self.close(SLOW_READER)
             elif not stream.is_writing:
                 stream.start_writing(self._on_writable)
             return
@@ -467,7 +484,7 @@ class TcpConnection:
             stream.stop_writing()
         if self.is_closing:
             stream.discard_unread()
-            self.close()
+            self.close(cause="")
 
     # --- the end --------------------------------------------------------------------------
 
@@ -478,10 +495,10 @@ class TcpConnection:
             self._stream.stop_reading()
         else:
             self._stream.discard_unread()
-            self.close()
+            self.close(cause="")
 
-    def close(self) -> None:
-        """Close the connection at once, and post `ConnectionClosed`."""
+    def close(self, cause: str) -> None:
+        """Close the connection at once, and post `ConnectionClosed` with this cause."""
         if self.is_closed:
             return
         self.is_closed = self.is_closing = True
@@ -493,7 +510,7 @@ class TcpConnection:
         self._server.reply_bytes -= self.out_bytes
         self.out_bytes = 0
         self._stream.close()
-        self._server.on_connection_closed(self)
+        self._server.on_connection_closed(self, cause)
 
     def close_if_client_idle(self, now: float) -> None:
         """Handle a passed deadline: close the connection, unless the client waits for this
@@ -502,5 +519,16 @@ class TcpConnection:
             return
         if self.in_flight and not self.has_partial_frame and not self._out:
             self.deadline = now + self._server.idle_s
+        elif self._out:
+            self.close(SLOW_READER)
+        elif self.has_partial_frame:
+            self.close("the rest of its request did not arrive in time")
         else:
-            self.close()
+            self.close("it was idle for longer than connections.max.idle.ms")
+
+
+def _describe_socket_error(error: OSError) -> str:
+    """Return why a connection has failed, or "" if its client has closed it."""
+    if isinstance(error, ConnectionResetError | BrokenPipeError):
+        return ""
+    return f"its connection has failed: {error.strerror or error}"

@@ -35,12 +35,19 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from kcluster.basics.limits import LIMITS
-from kcluster.core.turn import ConnectionClosed, ConnectionFailed, Event, Reply, RequestOrigin
+from kcluster.core.turn import (
+    ConnectionClosed,
+    ConnectionFailed,
+    ConnectionRefused,
+    Event,
+    Reply,
+    RequestOrigin,
+)
 from kcluster.wire.bus.faults import ClientFault
 from kcluster.world.disk import RealDisk
 from kcluster.world.epoll_loop import Cancellable, Loop
-from kcluster.world.tcp.acceptor import Acceptor, ListenAddress
-from kcluster.world.tcp.connection import TcpConnection
+from kcluster.world.tcp.acceptor import NO_DESCRIPTOR, Acceptor, ListenAddress
+from kcluster.world.tcp.connection import SLOW_READER, TcpConnection
 from kcluster.world.tcp.large_reads import PAUSE_S, LargeReadQueue
 from kcluster.world.tcp.receive_arenas import BufferPool, ReceiveArena
 from kcluster.world.tcp.request_timing import RequestMeter
@@ -152,7 +159,12 @@ class KafkaServer:
         from kcluster.world.tcp.tls_handshakes import HandshakeRunner  # noqa: PLC0415 - imports ssl
 
         self._handshakes = HandshakeRunner(
-            certificates, self.loop, self._open_connection, self.post_connection_failure, user_of
+            certificates,
+            self.loop,
+            self._open_connection,
+            self.post_connection_failure,
+            self._post_refusal,
+            user_of,
         )
 
     def start(self, post: Callable[[Event], None]) -> None:
@@ -224,12 +236,12 @@ class KafkaServer:
         if self._relief_handle is None:
             self._relief_handle = self.loop.call_later(RELIEF_S, self._close_slow_senders)
 
-    def on_connection_closed(self, connection: TcpConnection) -> None:
+    def on_connection_closed(self, connection: TcpConnection, cause: str) -> None:
         del self.connections[connection.id]
         self.silent.pop(connection.id, None)
         self._paused.pop(connection.id, None)
         self.unhandled.pop(connection.id, None)
-        self.post(ConnectionClosed(connection.id))
+        self.post(ConnectionClosed(connection.id, connection.origin.client, cause))
         if self._paused:
             self._schedule_unpause()
 
@@ -265,7 +277,7 @@ class KafkaServer:
         ]
         for connection in slow[:CUTS_AT_ONCE]:
             self.cut_off += 1
-            connection.close()
+            connection.close("it sends too slowly while queued.max.request.bytes is used up")
         if len(slow) > CUTS_AT_ONCE:
             self._relief_handle = self.loop.call_later(PAUSE_S, self._close_slow_senders)
         elif self._paused:
@@ -277,7 +289,7 @@ class KafkaServer:
         by_size = sorted(self.connections.values(), key=lambda reader: reader.out_bytes)
         while self.reply_bytes > LIMITS.all_replies_bytes and by_size:
             self.cut_off += 1
-            by_size.pop().close()
+            by_size.pop().close(SLOW_READER)
 
     def _admit_connection(self, accepted: socket.socket, origin: RequestOrigin) -> None:
         """Take a new connection, if there is room for it, or if an unused one can be closed."""
@@ -286,13 +298,15 @@ class KafkaServer:
         handshakes = self._handshakes
         count = len(self.connections) + (len(handshakes) if handshakes is not None else 0)
         if count >= min(self.connections_max(), self.descriptors_max()):
+            is_at_setting = count >= self.connections_max()
+            cause = "the broker has reached max.connections" if is_at_setting else NO_DESCRIPTOR
             oldest = next(iter(self.silent.values()), None)
             if oldest is None or now - oldest.opened_at < LIMITS.silent_ms / 1000:
-                self._count_refusal()
+                self._count_refusal(origin.client, cause)
                 accepted.close()
                 return
             self.evicted += 1
-            oldest.close()
+            oldest.close(f"it has not used its connection, and {cause}")
         if handshakes is None:
             self._open_connection(SocketStream(accepted, self.loop), origin)
         else:
@@ -309,7 +323,11 @@ class KafkaServer:
         """Tell the broker why a connection cannot be used, because its user may want to know."""
         self.post(ConnectionFailed(origin.client, cause))
 
-    def _count_refusal(self) -> None:
+    def _post_refusal(self, address: str, cause: str) -> None:
+        self.post(ConnectionRefused(address, cause))
+
+    def _count_refusal(self, address: str, cause: str) -> None:
+        self._post_refusal(address, cause)
         self._sweep_later()
         self.refused += 1
         self.refused_at = self.loop.time()
@@ -357,7 +375,7 @@ class KafkaServer:
         if self._handshakes is not None:
             self._handshakes.close()
         for connection in list(self.connections.values()):
-            connection.close()
+            connection.close(cause="")
 
 
 def _fail_before_start(event: Event) -> None:

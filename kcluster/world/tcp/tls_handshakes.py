@@ -115,6 +115,8 @@ class HandshakeRunner(msgspec.Struct, eq=False):
     """Gets each connection when it can be used."""
     _on_failed: Callable[[RequestOrigin, str], None]
     """Gets the cause when a handshake has failed."""
+    _on_closed: Callable[[str, str], None]
+    """Gets the client's address and the cause of each connection that the broker closes."""
     _user_of: Callable[[bytes], str]
     """Returns the user that a certificate (in DER) names, or raises ValueError."""
     _received: memoryview = msgspec.field(
@@ -176,13 +178,18 @@ class HandshakeRunner(msgspec.Struct, eq=False):
         except OSError:
             size = 0
         handshake.received += size
-        if not size or handshake.received > LIMITS.handshake_bytes:
-            self._abort_handshake(handshake)
+        if not size:
+            self._abort_handshake(handshake, cause="")
+            return
+        if handshake.received > LIMITS.handshake_bytes:
+            cause = f"its TLS handshake has more than {LIMITS.handshake_bytes} bytes"
+            self._abort_handshake(handshake, cause)
             return
         if handshake.tls is None:
             if self._received[0] != HANDSHAKE_RECORD:
-                self._on_failed(handshake.origin, "it does not use TLS")
-                self._abort_handshake(handshake)
+                cause = "it does not use TLS"
+                self._on_failed(handshake.origin, cause)
+                self._abort_handshake(handshake, cause)
                 return
             self._create_tls_object(handshake)
         handshake.incoming.write(self._received[:size])
@@ -211,8 +218,8 @@ class HandshakeRunner(msgspec.Struct, eq=False):
             self._on_failed(handshake.origin, describe_tls_error(problem))
         # After a failure, these bytes are the alert that tells the client.
         if self._send_handshake_bytes(handshake):
-            if is_failed:
-                self._abort_handshake(handshake)
+            if problem is not None and is_failed:
+                self._abort_handshake(handshake, describe_tls_error(problem))
             elif problem is None:
                 self._complete_handshake(handshake)
             else:
@@ -223,7 +230,8 @@ class HandshakeRunner(msgspec.Struct, eq=False):
         if len(self._begun) >= LIMITS.handshakes:
             for other in self._begun.values():
                 if not other.is_queued:
-                    self._abort_handshake(other)  # its client has been silent for longest
+                    # Its client has been silent for longest.
+                    self._abort_handshake(other, "too many TLS handshakes are under way")
                     break
         if self._thread is None:
             self._thread = Thread(target=self._run_handshake_thread, name="handshakes", daemon=True)
@@ -244,7 +252,7 @@ class HandshakeRunner(msgspec.Struct, eq=False):
                 return True
         except OSError:
             pass
-        self._abort_handshake(handshake)
+        self._abort_handshake(handshake, "it does not read the broker's part of the TLS handshake")
         return False
 
     def _complete_handshake(self, handshake: Handshake) -> None:
@@ -257,7 +265,7 @@ class HandshakeRunner(msgspec.Struct, eq=False):
                 origin = msgspec.structs.replace(origin, user=self._user_of(certificate))
             except ValueError as error:
                 self._on_failed(origin, str(error))
-                self._abort_handshake(handshake)
+                self._abort_handshake(handshake, str(error))
                 return
         self._forget_handshake(handshake)
         stream = TlsStream(
@@ -270,7 +278,10 @@ class HandshakeRunner(msgspec.Struct, eq=False):
         del self._unfinished[fd]
         self._begun.pop(fd, None)
 
-    def _abort_handshake(self, handshake: Handshake) -> None:
+    def _abort_handshake(self, handshake: Handshake, cause: str) -> None:
+        """Close the connection. `cause` is empty if the client has left, or the broker ends."""
+        if cause:
+            self._on_closed(handshake.origin.client, cause)
         self._forget_handshake(handshake)
         self._loop.remove_reader(handshake.sock.fileno())
         handshake.sock.close()
@@ -291,7 +302,7 @@ class HandshakeRunner(msgspec.Struct, eq=False):
             handshake = timed_out.popleft()
             is_pending = self._unfinished.get(handshake.sock.fileno()) is handshake
             if is_pending and not handshake.is_queued:
-                self._abort_handshake(handshake)
+                self._abort_handshake(handshake, "its TLS handshake has timed out")
                 self._loop.call_soon(self._abort_timed_out, timed_out)
                 return
 
@@ -299,7 +310,7 @@ class HandshakeRunner(msgspec.Struct, eq=False):
         self._queue.clear()
         self._work.put(None)
         for handshake in list(self._unfinished.values()):
-            self._abort_handshake(handshake)
+            self._abort_handshake(handshake, cause="")
 
 
 _CAUSES: Final = {

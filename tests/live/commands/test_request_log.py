@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import re
 import signal
+import socket
+import struct
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -70,6 +72,7 @@ def test_lines_name_the_denial_and_no_secret(live_home: object, tmp_path: Path) 
         stranger = Producer({"bootstrap.servers": cluster.bootstrap, "client.id": "stranger"})
         stranger.produce("orders", b"secret-record")
         wait_for(r"client=stranger Metadata v\d+ unauthenticated connection closed")
+        wait_for("client=stranger .* by the broker: it has not authenticated$")
         stranger.purge()
         del stranger
         text = wait_for(r" Produce v\d+ topic=orders TOPIC_AUTHORIZATION_FAILED \d+ ms$")
@@ -123,6 +126,36 @@ def test_an_injected_error_is_named_although_acks_0_has_no_response(
         producer.flush(30)
         del producer
         wait_for("topic=orders NOT_ENOUGH_REPLICAS connection closed")
+        wait_for("by the broker: its Produce request with acks=0 has failed$")
+
+
+@pytest.mark.parametrize(
+    ("has_tls", "causes"),
+    [
+        (
+            False,
+            {
+                b"\x16\x03\x01\x02": "it uses TLS",
+                struct.pack(
+                    ">i", 200_000_000
+                ): "its request has 200000000 bytes, and socket.request",
+                struct.pack(">ih", 2, 3): "its request cannot be decoded",
+            },
+        ),
+        (True, {b"plain": "it does not use TLS", b"\x16" * 20: "its TLS handshake has failed"}),
+    ],
+)
+def test_a_connection_gets_one_line_if_the_broker_closes_it(
+    live_home: object, tmp_path: Path, causes: dict[bytes, str], *, has_tls: bool
+) -> None:
+    with Cluster(1, tls=has_tls) as cluster, request_log(cluster, tmp_path) as wait_for:
+        address = "127.0.0.1", int(cluster.bootstrap.rpartition(":")[2])
+        socket.create_connection(address).close()  # A client that leaves gets no line.
+        for data, cause in causes.items():
+            with socket.create_connection(address) as client:
+                client.sendall(data)
+                text = wait_for(f"address=127.0.0.1 disconnected by the broker: {cause}")
+    assert text.count("disconnected") == len(causes)
 
 
 @pytest.mark.extended

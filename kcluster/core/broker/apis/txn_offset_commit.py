@@ -80,7 +80,7 @@ def handle(broker: BrokerContext, call: Call, request: TxnOffsetCommitRequest, t
             broker.groups.run_on_shard(later_turn, group_id, commit, respond)
         else:
             # Another broker may coordinate the group by now (INV-19). The client tries again.
-            call.close_connection(later_turn)
+            call.close_connection(later_turn, "the broker may no longer coordinate the group")
 
     def commit(later_turn: Turn, shard: GroupShard) -> None:
         commits.commit_in_transaction(
