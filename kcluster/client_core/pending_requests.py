@@ -120,6 +120,8 @@ class PendingRequests:
         self.state_of: Callable[[int], str] = lambda broker_id: ""
         """A function that returns the state that keeps a broker from responding, in one word such
         as "paused", or "" if none is known."""
+        self.controller_state: Callable[[], str] = lambda: ""
+        """A function that returns the same for the controller."""
 
     def send_request(
         self,

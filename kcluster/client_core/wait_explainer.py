@@ -26,6 +26,9 @@ from kcluster.wire.messages.sync_group import SyncGroupRequest
 EXPLAIN_AFTER_MS: Final = 2_000
 """A client explains why it waits after this time."""
 
+CONTROLLER_DOWN_MS: Final = 1_000
+"""A client explains its wait after this shorter time if it knows that the controller is down."""
+
 TOPIC: Final = 2
 DESCRIBE_CONFIGS_VERSION: Final = 4
 MIN_ISR: Final = "min.insync.replicas"
@@ -42,6 +45,14 @@ BY_CONTROLLER: Final = frozenset(
         "IncrementalAlterConfigs",
         "ElectLeaders",
         "AlterPartitionReassignments",
+        "AlterClientQuotas",
+        "AlterConfigs",
+        "AlterUserScramCredentials",
+        "CreateAcls",
+        "DeleteAcls",
+        "DescribeQuorum",
+        "UnregisterBroker",
+        "UpdateFeatures",
     }
 )
 """The requests that a broker forwards to the controller (KIP-590)."""
@@ -67,12 +78,19 @@ class WaitExplainer:
 
     def wait_reason(self, now_ms: int) -> str | None:
         """Return why this client has been waiting for longer than EXPLAIN_AFTER_MS, or None if it
-        has not."""
-        waiting = self._exchange.waits.first_long_wait(EXPLAIN_AFTER_MS, now_ms)
+        has not. A controller that is down is named in each reason, because new topics, leaders and
+        producer ids all need it."""
+        reason = self._reason_after(CONTROLLER_DOWN_MS, now_ms)
+        if reason is not None and (state := self._exchange.controller_state()):
+            return f"{reason}; the coordinator is {state}"
+        return self._reason_after(EXPLAIN_AFTER_MS, now_ms)
+
+    def _reason_after(self, wait_ms: int, now_ms: int) -> str | None:
+        waiting = self._exchange.waits.first_long_wait(wait_ms, now_ms)
         if waiting is not None:
             return self._explain_wait(*waiting, now_ms)
         for pending in self._exchange.in_flight_requests():
-            if now_ms - pending.asked_ms >= EXPLAIN_AFTER_MS + _fetch_max_wait_ms(pending):
+            if now_ms - pending.asked_ms >= wait_ms + _fetch_max_wait_ms(pending):
                 return self._explain_missing_response(pending)
         return None
 
@@ -138,7 +156,7 @@ class WaitExplainer:
                 f"{broker} has not acknowledged the records that were sent to it: the broker or one"
                 " of the in-sync replicas does not respond"
             )
-        if name in BY_CONTROLLER and not state:
+        if name in BY_CONTROLLER and not state and not self._exchange.controller_state():
             # The client does not know which kind of cluster it uses.
             state = ": it waits for the controller (in kcluster, the coordinator)"
         return f"{broker} has not responded to {name}{state}"

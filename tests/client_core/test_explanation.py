@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pkgutil
 from random import Random
 from typing import Any
 
@@ -13,7 +14,8 @@ from kcluster.client_core.admin import AdminCore
 from kcluster.client_core.consumer import ConsumerCore, OffsetSpec, OffsetSpecType
 from kcluster.client_core.exchange import BrokerExchange, Timeouts
 from kcluster.client_core.producer import ProducerCore, ProducerSettings
-from kcluster.client_core.wait_explainer import WaitExplainer
+from kcluster.client_core.wait_explainer import BY_CONTROLLER, WaitExplainer
+from kcluster.core.controller import apis as controller_apis
 from kcluster.errors import ErrorCode
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import describe_configs as dc
@@ -193,3 +195,20 @@ def test_the_reason_distinguishes_a_paused_broker_from_a_missing_controller() ->
     assert WaitExplainer(admin.exchange).wait_reason(3000) == (
         "broker 1 has not responded to CreateTopics: it is paused"
     )
+
+
+def test_a_coordinator_that_is_down_is_named_within_two_seconds() -> None:
+    admin = AdminCore(BrokerExchange([1]))
+    admin.exchange.controller_state = lambda: "killed"
+    brokers = Brokers(admin, CreateTopics=None)
+    assert brokers.run(3_000) == {}, "nothing waits yet"
+    creation = admin.start(operations.create_topic("t"), 3_000)
+    assert brokers.run(9_000) == {
+        "broker 1 has not responded to CreateTopics; the coordinator is killed": 4_000
+    }
+    assert not creation.is_done
+
+
+def test_the_client_knows_each_request_that_the_controller_decides() -> None:
+    modules = pkgutil.iter_modules(controller_apis.__path__)
+    assert {module.name.title().replace("_", "") for module in modules} == BY_CONTROLLER

@@ -63,7 +63,7 @@ def cleanup(
                 what = f"there is no topic {name}"
                 with admin_access.explain_errors(what, "kcluster topic ls", admin, name):
                     topics += [topic.name for topic in admin.topics([name])]
-    with wait_reasons.print_client_warnings(), connect(cluster) as control, BusClient() as servers:
+    with wait_reasons.explain_waits(cluster), connect(cluster) as control, BusClient() as servers:
         cleanup_result = clean_up_logs(control, servers, topics, timeout_ms)
     partitions = [
         {

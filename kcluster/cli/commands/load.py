@@ -156,7 +156,7 @@ def load(
     brokers = connection_options.broker_target(cluster, bootstrap)
     task = LoadTask(plan, rebuild_command_line(context), cluster, bootstrap, brokers)
     printer = _ProgressPrinter(as_json=progress and is_json, has_transactions=transactions)
-    with wait_reasons.print_client_warnings():
+    with wait_reasons.explain_waits(cluster if bootstrap is None else None):
         report = run_load(task, printer.print, catch_interrupts)
     print_verdict(report, output_format)
     return exit_code(report)

@@ -28,7 +28,7 @@ def open_local_admin(cluster: str, what: str, hint: str) -> Iterator[Admin]:
     """Open an Admin for a command that works only with a cluster of this machine. An ApiError in
     the `with` block becomes a UsageError that says `what` failed."""
     with (
-        wait_reasons.print_client_warnings(),
+        wait_reasons.explain_waits(cluster),
         connect_admin(ConnectionTarget(cluster=cluster)) as admin,
     ):
         try:
@@ -51,7 +51,9 @@ def open_admin(cluster: str, bootstrap: str | None) -> Iterator[Admin]:
     An ApiError that the `with` block does not handle becomes a UsageError.
     """
     with (
-        wait_reasons.print_client_warnings(),
+        wait_reasons.explain_waits(
+            cluster if connection_options.is_local_target(bootstrap) else None
+        ),
         _connect_admin(cluster, bootstrap, OPERATION_MS) as admin,
     ):
         try:
@@ -114,7 +116,9 @@ def open_group_or_txn_admin(
     becomes a UsageError.
     """
     with (
-        wait_reasons.print_client_warnings(),
+        wait_reasons.explain_waits(
+            cluster if connection_options.is_local_target(bootstrap) else None
+        ),
         _connect_admin(cluster, bootstrap, GROUPS_MS) as admin,
     ):
         try:

@@ -15,7 +15,10 @@ from kcluster.errors import ErrorCode, InvalidInput, NotFound, UsageError
 @contextlib.contextmanager
 def open_transport(target: ConnectionTarget) -> Iterator[Transport]:
     """Yield a connection to the brokers of a kcluster cluster, or of any Kafka."""
-    with wait_reasons.print_client_warnings(), contextlib.closing(target.connect()) as transport:
+    with (
+        wait_reasons.explain_waits(target.cluster),
+        contextlib.closing(target.connect()) as transport,
+    ):
         yield transport
 
 

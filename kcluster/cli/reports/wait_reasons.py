@@ -9,9 +9,10 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from kcluster.cli.framework import output
+from kcluster.errors import KclusterError, UsageError
 
 REPEATED_S = 10.0
 """A reason is printed again only after this time, because several clients of one command may log
@@ -30,11 +31,15 @@ def print_reason(reason: str, more: str = "") -> None:
 
 
 class _PrintingHandler(logging.Handler):
+    warning_count = 0
+    """How many warnings all handlers of this process have got."""
+
     def __init__(self) -> None:
         super().__init__(logging.WARNING)
         self._last_logged: dict[str, float] = {}
 
     def emit(self, record: logging.LogRecord) -> None:
+        _PrintingHandler.warning_count += 1
         text = record.getMessage()
         now = time.monotonic()
         is_printed = not _printed.isdisjoint(map(str, record.args or ()))
@@ -63,3 +68,33 @@ def print_client_warnings() -> Iterator[None]:
     finally:
         logger.removeHandler(handler)
         logger.propagate = propagates
+
+
+@contextmanager
+def explain_waits(cluster: str | None) -> Iterator[None]:
+    """Within the context, print why the client waits. If the command fails after a wait while the
+    coordinator is down, its error says so, and its hint has the steps that bring the cluster back.
+
+    `cluster` is the name of a cluster of this machine, or None for any other cluster."""
+    warnings_before = _PrintingHandler.warning_count
+    try:
+        with print_client_warnings():
+            yield
+    except UsageError as error:
+        if cluster is None or _PrintingHandler.warning_count == warnings_before:
+            raise
+        raise _with_coordinator_state(error, cluster) from None
+
+
+def _with_coordinator_state(error: UsageError, cluster: str) -> UsageError:
+    from kcluster.cluster.process_connections import ProcessConnections
+    from kcluster.observe.diagnosis.texts import explain_problems
+
+    # If the supervisor cannot be asked, the error stays as it is.
+    with suppress(KclusterError), ProcessConnections.for_cluster(cluster) as connections:
+        coordinator, *_ = connections.control.process_states()
+        if coordinator.state != "running":
+            problems, hint = explain_problems(connections.snapshot())
+            if problems not in error.why:
+                return error.reworded(why="; ".join(filter(None, [error.why, problems])), hint=hint)
+    return error

@@ -159,6 +159,8 @@ class Driver:
         """Requests without a response, by (broker id, correlation id)."""
         if hasattr(transport, "state_of"):
             self._exchange.state_of = transport.state_of
+        if hasattr(transport, "controller_state"):
+            self._exchange.controller_state = transport.controller_state
         self._next_reason_check_ms = 0
         self._logged_reasons: set[str] = set()
         """The reasons that were logged during the current wait."""

@@ -18,6 +18,7 @@ from zmq.utils.monitor import recv_monitor_message
 
 from kcluster.basics import clock
 from kcluster.basics.limits import LIMITS
+from kcluster.basics.process_ids import COORDINATOR
 from kcluster.client.runners.driver import ConnectionLost, ResponseReceived
 from kcluster.client.transport.wakeup import Wakeup
 from kcluster.client_core.exchange import broker_of_connection
@@ -99,8 +100,15 @@ class BusTransport:
 
     def state_of(self, broker_id: int) -> str:
         """Return the state of a broker in one word, such as "paused", or "" if it is running."""
+        return self._state_of_process(broker_of_connection(broker_id))
+
+    def controller_state(self) -> str:
+        """Return the state of the coordinator, as `state_of` does for a broker."""
+        return self._state_of_process(COORDINATOR)
+
+    def _state_of_process(self, process_id: int) -> str:
         self._refresh_broker_processes()
-        state = self._states.get(broker_of_connection(broker_id), "")
+        state = self._states.get(process_id, "")
         return "" if state == "running" else state
 
     def why_lost(self, broker_id: int) -> str:
