@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
 from kcluster.tools.chaos.load.status_files import (
     PublishedFigures,
@@ -169,3 +170,13 @@ def test_who_does_not_wait_for_the_result_leaves_at_once() -> None:
     app = asyncio.run(run())
     assert app.return_value == LEAVE_RUNNING
     assert app.load_left is not None, "its result is printed in the terminal"
+
+
+@pytest.mark.parametrize("latest", [published("one", 7, 1, 1.0).figures, LOST])
+def test_the_longest_gap_is_that_of_any_partition(
+    latest: PublishedFigures | PublishedVerdict,
+) -> None:
+    view = examples.view_after_a_kill()
+    view.load = LoadState("running")
+    view.load.update(replace(latest, longest_partition_gap_ms=30_000.0))
+    assert "longest gap 30" in picture(view, (140, 40))

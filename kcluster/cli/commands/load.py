@@ -212,7 +212,7 @@ class _ProgressPrinter:
             f"acknowledged {figures.acknowledged:,}",
             f"in flight {figures.under_way:,}",
             f"{'not committed' if self._has_transactions else 'unknown'} {figures.unknown:,}",
-            f"gap {format_ms(figures.longest_gap_ms)}",
+            f"gap {format_ms(figures.longest_partition_gap_ms)}",
         ]
         if figures.failed:
             parts.append(f"failed {figures.failed:,}")

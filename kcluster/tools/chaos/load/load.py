@@ -220,6 +220,9 @@ class CheckedLoad:
             longest_gap_ms=0.0
             if self.plan.acks == 0
             else metrics.longest_ack_gap_ns(time.monotonic_ns()) / 1e6,
+            longest_partition_gap_ms=0.0
+            if self.plan.acks == 0
+            else metrics.longest_partition_ack_gap_ns(time.monotonic_ns()) / 1e6,
         )
         return self._figures
 

@@ -90,6 +90,9 @@ class LoadMetrics:
         self._recent = LatencyHistogram()
         self._acknowledged_ns = 0
         self._partition_ns = [0] * partitions
+        self._waiting_since_ns: dict[int, int] = {}
+        """When each partition got its first record after its last acknowledgement, the oldest
+        first. A record that fails does not end this wait."""
         self._lock = threading.Lock()
 
     def mark_start(self) -> None:
@@ -104,6 +107,13 @@ class LoadMetrics:
     def count_sent(self, count: int) -> None:
         with self._lock:
             self.sent += count
+
+    def expect_acknowledgements(self, partitions: Iterable[int], now_ns: int) -> None:
+        """Record that a writer sends records to these partitions."""
+        with self._lock:
+            self.longest_partition_gap_ns = self._partition_gap_ns(now_ns)
+            for partition in partitions:
+                self._waiting_since_ns.setdefault(partition, now_ns)
 
     def count_acknowledged(
         self, partition: int, runs: list[tuple[int, int]], now_ns: int, end_offset: int = -1
@@ -122,6 +132,8 @@ class LoadMetrics:
                 self.reader_waits.on_acknowledged(partition, end_offset, now_ms)
             if self._partition_ns[partition] or now_ms >= CONNECTING_MS:
                 self._record_ack_gaps(partition, runs[0][0], now_ns)
+            self.longest_partition_gap_ns = self._partition_gap_ns(now_ns)
+            self._waiting_since_ns.pop(partition, None)
             self._acknowledged_ns = self._partition_ns[partition] = now_ns
 
     def record_unacknowledged_wait(self, partition: int, since_ns: int, now_ns: int) -> None:
@@ -159,12 +171,26 @@ class LoadMetrics:
             return self.longest_gap_ns
         return max(self.longest_gap_ns, now_ns - self._acknowledged_ns)
 
+    def longest_partition_ack_gap_ns(self, now_ns: int) -> int:
+        """The longest time without an acknowledgement in a single partition, including the current
+        one."""
+        with self._lock:
+            # Writers of transactions report their records only at the end. One stalled partition
+            # stops them altogether, which the gap of all partitions shows.
+            return max(self._partition_gap_ns(now_ns), self.longest_ack_gap_ns(now_ns))
+
     def take_recent_latencies(self) -> LatencyHistogram:
         """Return the latencies of the records that were acknowledged since the last call."""
         with self._lock:
             recent = self._recent
             self._recent = LatencyHistogram()
         return recent
+
+    def _partition_gap_ns(self, now_ns: int) -> int:
+        if self.elapsed_ms(now_ns) < CONNECTING_MS:
+            return self.longest_partition_gap_ns
+        oldest_ns = next(iter(self._waiting_since_ns.values()), now_ns)
+        return max(self.longest_partition_gap_ns, now_ns - oldest_ns)
 
     def _record_ack_gaps(self, partition: int, sent_ns: int, now_ns: int) -> None:
         # A gap begins when a record is sent, not before: no acknowledgement was due until then.

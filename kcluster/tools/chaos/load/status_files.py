@@ -49,6 +49,7 @@ class PublishedFigures(msgspec.Struct, frozen=True):
     p50_ms: float | None
     p99_ms: float | None
     longest_gap_ms: float
+    longest_partition_gap_ms: float = 0.0
 
 
 class PublishedFinding(msgspec.Struct, frozen=True):
@@ -71,6 +72,7 @@ class PublishedVerdict(msgspec.Struct, frozen=True, kw_only=True):
     duplicated: int
     reordered: int
     longest_gap_ms: float | None
+    longest_partition_gap_ms: float | None = None
     findings: list[PublishedFinding] = []
     faults_struck: int | None = None
     expired: int = 0

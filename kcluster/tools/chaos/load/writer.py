@@ -166,7 +166,10 @@ class NonTransactionalWriter(WriterThread):
         partitions = len(self._streams)
         now_ns = time.monotonic_ns()
         wall_ms = int(time.time() * 1000)
-        for number in range(self._sent, self._sent + count):
+        numbers = range(self._sent, self._sent + count)
+        written = [number % partitions for number in numbers[:partitions]]
+        self.metrics.expect_acknowledgements(written, now_ns)
+        for number in numbers:
             partition = number % partitions
             stream = self._first_stream + partition
             value = generator.value(stream, self._streams[partition].add_record())

@@ -73,6 +73,8 @@ class LoadFigures(msgspec.Struct, frozen=True, kw_only=True):
     under_way: int
     polled: int
     longest_gap_ms: float
+    longest_partition_gap_ms: float = 0.0
+    """The longest time without an acknowledgement in a single partition, up to now."""
 
 
 class AnomalyReport(msgspec.Struct, frozen=True):

@@ -93,3 +93,19 @@ def test_waits_of_writers_and_readers_are_counted_apart() -> None:
     assert [
         (wait.begin_ms, wait.end_ms) for wait in metrics.reader_waits.waits.summary().waits
     ] == [(410, 910)]
+
+
+@pytest.mark.parametrize(("written", "gap_ms"), [([0, 1], 30_005), ([1], 5)])
+def test_a_partition_has_a_gap_while_none_of_its_records_is_acknowledged(
+    written: list[int], gap_ms: int
+) -> None:
+    metrics = LoadMetrics(2)
+    for at_ms in range(2_000, 32_001, 100):
+        metrics.expect_acknowledgements(written, at_ms * MS)
+        metrics.count_acknowledged(1, [(at_ms * MS, 1)], (at_ms + 5) * MS)
+    assert metrics.longest_ack_gap_ns(32_005 * MS) == 5 * MS
+    assert metrics.longest_partition_ack_gap_ns(32_005 * MS) == gap_ms * MS
+    # Only the last record succeeds. That ends the gap.
+    metrics.count_acknowledged(0, [(32_000 * MS, 1)], 32_005 * MS)
+    metrics.count_acknowledged(1, [(90_000 * MS, 1)], 90_005 * MS)
+    assert metrics.longest_partition_gap_ns == gap_ms * MS
