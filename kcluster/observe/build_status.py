@@ -8,6 +8,7 @@ They are queried once (`request_snapshot`), or push their changes (`watch.py`).
 from __future__ import annotations
 
 import os
+import time
 from collections import defaultdict
 from collections.abc import Sequence
 
@@ -28,6 +29,7 @@ from kcluster.core.metadata.records import PartitionChanged
 from kcluster.errors import UsageError
 from kcluster.observe.diagnosis.problems import with_health
 from kcluster.observe.diagnosis.texts import restart_hint
+from kcluster.observe.hanging import HangingTransactions
 from kcluster.observe.held_back import (
     TransactionsByProducer,
     find_blocking_transaction,
@@ -56,6 +58,11 @@ SECOND_REQUEST_MS = 3_000
 REQUEST_MS = 1_000
 """The timeout of a request. It is short because a paused process never responds."""
 
+READINGS_MAX = 3
+"""How often brokers are asked while a transaction seems to hang: `hanging.py` has three steps."""
+READING_PAUSE_S = 0.01
+"""The pause between these readings, which gives them different times."""
+
 
 class BrokerReport(msgspec.Struct, eq=False):
     """What one broker has reported: its replicas, problems on its disk, and counters."""
@@ -70,6 +77,7 @@ class BrokerReport(msgspec.Struct, eq=False):
     changed: set[Key] = msgspec.field(default_factory=set)
     """Partitions whose replica has changed since the last snapshot."""
     losses: list[str] = []
+    transaction_report: monitoring.TransactionReport | None = None
 
     def update(self, message: monitoring.Replicas) -> None:
         """Apply the broker's response, or the changes that it has pushed to a watcher."""
@@ -84,6 +92,7 @@ class BrokerReport(msgspec.Struct, eq=False):
         self.losses = message.losses
         self.counters = message.counters
         self.transactions = message.transactions
+        self.transaction_report = message.transaction_report
         self.is_current = True
 
 
@@ -101,7 +110,14 @@ def request_snapshot(control: ControlClient, bus: BusClient) -> ClusterSnapshot:
     description = control.describe(waits_for_packages=True)
     states = [info.state for info in description.processes]
     image = request_metadata_image(bus, states)
-    return build_snapshot(description, image, request_broker_reports(bus, states))
+    partitions = PartitionStatusCache()
+    for _ in range(READINGS_MAX):
+        reports = request_broker_reports(bus, states)
+        snapshot = build_snapshot(description, image, reports, partitions)
+        if not partitions.hanging.needs_reading:
+            break
+        time.sleep(READING_PAUSE_S)
+    return snapshot
 
 
 def build_snapshot(
@@ -254,6 +270,7 @@ class PartitionStatusCache:
         """For each broker, the sum of the lags of its replicas."""
         self.outside_isr: dict[int, int] = {}
         """For each broker, how many of its replicas are not in the ISR."""
+        self.hanging = HangingTransactions()
         self._image: ClusterImage | None = None
         self._sources: list[tuple[BrokerReport, bool]] = []
         self._states: dict[Key, PartitionChanged] = {}
@@ -286,6 +303,7 @@ class PartitionStatusCache:
         if not now_ms < self._due_ms <= now_ms + PAUSE_MS_MAX:  # the clock may have been set back
             changed = changed.union(self._open, *(report.changed for report in reports.values()))
             self._due_ms = now_ms + min(len(changed) // PARTITIONS_PER_MS, PAUSE_MS_MAX)
+        changed |= self._update_hanging(image, reports)
         changed &= self._states.keys()
         if not changed and len(self.statuses) == len(self._states):
             return
@@ -302,6 +320,18 @@ class PartitionStatusCache:
             report.changed -= changed
         self.statuses = [self._statuses[key] for key in self._states]
         self._update_totals()
+
+    def _update_hanging(self, image: ClusterImage, reports: dict[int, BrokerReport]) -> set[Key]:
+        """Look for hanging transactions, and return the partitions in which they have changed."""
+        current = {
+            id: report.transaction_report
+            for id, report in reports.items()
+            if report.is_current and report.transaction_report is not None
+        }
+        before = self.hanging.offsets
+        self.hanging.update(image, current)
+        after = self.hanging.offsets
+        return {key for key in before | after if before.get(key) != after.get(key)}
 
     def _apply_image(self, image: ClusterImage, options: dict[str, str]) -> set[Key]:
         """Store a new metadata image, and return the partitions whose metadata has changed."""
@@ -351,6 +381,7 @@ class PartitionStatusCache:
         if leader is not None and leader.transaction is not None:
             self._open.add(key)
         live_leader = leader if leading is not None and leading.is_current else None
+        hanging_offsets = sorted(self.hanging.offsets.get(key, ()))
         topic, partition = key
         return PartitionStatus(
             topic=topic,
@@ -367,11 +398,12 @@ class PartitionStatusCache:
             adding=state.adding,
             removing=state.removing,
             last_stable_offset=last_stable_offset(leader),
-            held_back=find_blocking_transaction(leader, transactions, now_ms),
+            held_back=find_blocking_transaction(leader, transactions, hanging_offsets, now_ms),
             min_isr=min(self._min_isr[topic], len(state.replicas)),
             last_known_elr=sorted(state.last_known_elr),
             stalled_by=live_leader.stalled_by if live_leader else [],
             throttled=live_leader.throttled if live_leader else [],
+            hanging_offsets=hanging_offsets,
         )
 
     def _update_totals(self) -> None:

@@ -14,8 +14,7 @@ import msgspec
 from kcluster.wire.bus import monitoring
 
 UNREPORTED_MS: Final = 3_000
-"""When the last record of an open transaction is older than this, its coordinator should have
-reported the transaction."""
+"""When a transaction has been open for this long, its coordinator should have reported it."""
 
 TransactionsByProducer = dict[int, monitoring.CoordinatedTransaction]
 """The transactions that the transaction coordinators have reported, by producer id."""
@@ -29,7 +28,7 @@ class HeldBack(msgspec.Struct, frozen=True):
     """None when no transaction coordinator has reported it, for example because it hangs."""
     since_ms: int
     """The wall-clock time at which the transaction began. Without a transactional id, the field has
-    the time of the transaction's last record."""
+    the time at which kcluster first saw it open."""
 
 
 def last_stable_offset(leader: monitoring.ReplicaState | None) -> int | None:
@@ -43,7 +42,10 @@ def last_stable_offset(leader: monitoring.ReplicaState | None) -> int | None:
 
 
 def find_blocking_transaction(
-    leader: monitoring.ReplicaState | None, coordinated: TransactionsByProducer, now_ms: int
+    leader: monitoring.ReplicaState | None,
+    coordinated: TransactionsByProducer,
+    hanging_offsets: list[int],
+    now_ms: int,
 ) -> HeldBack | None:
     """Return the open transaction that holds back the partition's last stable offset. Return None
     if there is none or it is still young, because most end within milliseconds."""
@@ -51,8 +53,9 @@ def find_blocking_transaction(
     if oldest is None:
         return None
     transaction = coordinated.get(oldest.producer_id)
-    if transaction is not None:
+    # The producer of a hanging transaction may have begun another one in other partitions.
+    if transaction is not None and oldest.first_offset not in hanging_offsets:
         return HeldBack(oldest.producer_id, transaction.transactional_id, transaction.started_ms)
-    if now_ms - oldest.last_timestamp < UNREPORTED_MS:
+    if oldest.seen_ms is None or now_ms - oldest.seen_ms < UNREPORTED_MS:
         return None
-    return HeldBack(oldest.producer_id, None, oldest.last_timestamp)
+    return HeldBack(oldest.producer_id, None, oldest.seen_ms)

@@ -30,10 +30,12 @@ def held_back_texts(snapshot: ClusterSnapshot) -> list[str]:
 
 def held_back_text(held_back: HeldBack, where: str, now_ms: int) -> str:
     seconds = max(0, now_ms - held_back.since_ms) // 1000
+    age = f"{seconds} s"
     owner = f"transactional id {held_back.transactional_id}"
     if held_back.transactional_id is None:
-        owner = f"producer {held_back.producer_id}, whose transaction may be hanging"
-    return f"the last stable offset of {where} has stood still for {seconds} s, because of {owner}"
+        age = f"at least {age}"
+        owner = f"a transaction of producer {held_back.producer_id}"
+    return f"the last stable offset of {where} has stood still for {age}, because of {owner}"
 
 
 def describe_command_hint(held_back: HeldBack, partition: str) -> str:

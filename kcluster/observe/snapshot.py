@@ -87,6 +87,9 @@ class PartitionStatus(msgspec.Struct, frozen=True, gc=False):
     end offset."""
     throttled: list[int] = []
     """The brokers whose replicas catch up at a throttled rate."""
+    hanging_offsets: list[int] = []
+    """The first offsets of the open transactions that no transaction coordinator will end. The list
+    is empty while a transaction coordinator is down or is loading, and for any other Kafka."""
 
     @property
     def tp(self) -> TopicPartition:

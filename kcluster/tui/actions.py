@@ -18,7 +18,7 @@ from kcluster.cluster.operations.reassigner import Reassigner
 from kcluster.cluster.operations.repair import repair
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.observe.diagnosis.steps import Action, Step
-from kcluster.observe.diagnosis.texts import describe_step
+from kcluster.observe.diagnosis.texts import ABORT_WARNING, describe_step
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import (
@@ -162,6 +162,16 @@ def _unthrottle_action(view: View, step: Step) -> ClusterAction:
     return ClusterAction(command, -1, "removing the throttle", "no throttle is set", unthrottle)
 
 
+def _abort_action(view: View, step: Step) -> ClusterAction:
+    def abort() -> None:
+        assert step.partition is not None
+        with view.admin(TIMEOUT_MS) as admin:
+            admin.abort_transaction(step.partition, step.ids[0])
+
+    command = make_hints_runnable(step.command_line(f" -c {view.name}"))
+    return ClusterAction(command, -1, "aborting", "the transaction is aborted", abort)
+
+
 def step_action(view: View, step: Step) -> ClusterAction:
     """Return the action that takes a step of the diagnosis."""
     ids = list(step.ids)
@@ -178,6 +188,8 @@ def step_action(view: View, step: Step) -> ClusterAction:
             return repair_action(view)
         case Action.UNTHROTTLE:
             return _unthrottle_action(view, step)
+        case Action.ABORT:
+            return _abort_action(view, step)
     assert_never(step.action)
 
 
@@ -226,11 +238,14 @@ PerformAction = Callable[[ClusterAction], object]
 
 
 def step_question(view: View, step: Step, perform_action: PerformAction) -> Menu | None:
-    """Return the question that comes before a step that restarts brokers; None for any other
-    step."""
-    if step.action is not Action.RESTART and not step.restarted_ids:
+    """Return the question that comes before a step that restarts brokers or aborts a
+    transaction; None for any other step."""
+    if step.action is Action.ABORT:
+        facts = [ABORT_WARNING]
+    elif step.action is Action.RESTART or step.restarted_ids:
+        facts = ["a broker serves no client while it restarts"]
+    else:
         return None
-    facts = ["a broker serves no client while it restarts"]
     action = step_action(view, step)
     return confirm_menu(f"{describe_step(step)}?", facts, "yes", partial(perform_action, action))
 

@@ -136,9 +136,8 @@ def _print_list(
     ]
     rows: list[list[object]] = []
     for txn in hanging:
-        age = _format_age(txn.last_timestamp, now_ms)
         partition = format_partitions([_partition_of(txn)])
-        rows.append([None, "Hanging", age, partition, txn.producer_id, txn.producer_epoch, None])
+        rows.append([None, "Hanging", None, partition, txn.producer_id, txn.producer_epoch, None])
     rows += [
         [
             txn.transactional_id,
@@ -287,8 +286,9 @@ def explain_stable_offset(
     if first.transaction:
         whose = f"transactional id {first.transaction.transactional_id}"
     age = _format_age(_start_time_ms(first), _now_ms())
+    position = f"stays at {offset}" if age is None else f"has been {offset} for {age}"
     output.print_line(
-        f"{tp}: the last stable offset has been {offset} for {age}, because of {whose};"
+        f"{tp}: the last stable offset {position}, because of {whose};"
         f" the high watermark is {high_watermark}"
     )
     command = make_hints_runnable(_abort_command_hint(first))
@@ -304,13 +304,12 @@ def _last_stable_offset(transactions: Sequence[OpenTransaction], high_watermark:
     return min([high_watermark, *(txn.first_offset for txn in transactions)])
 
 
-def _start_time_ms(txn: OpenTransaction) -> int:
+def _start_time_ms(txn: OpenTransaction) -> int | None:
     """Return when the transaction began.
 
-    For a hanging transaction, return the time of its last record, because nothing else is known.
+    For a hanging transaction, return None: DescribeProducers has only the client's timestamp.
     """
-    started_ms = txn.transaction.started_ms if txn.transaction is not None else None
-    return txn.last_timestamp if started_ms is None else started_ms
+    return txn.transaction.started_ms if txn.transaction is not None else None
 
 
 def _abort_command_hint(txn: OpenTransaction) -> str:

@@ -10,6 +10,7 @@ only files of lower layers (see the contract "inside a broker" in `pyproject.tom
     clock_jump                           what is due when the clock was moved
     log_cleanup                          deletes and compacts when a client requests it
     status, traffic                      the state and counters that `kcluster status` shows
+    transaction_status                   the open transactions in that state
     first_fetch_events                   events about clients that begin to read
     fetch_sessions                       which partitions each consumer reads, and which changed
     authentication                       authenticates clients with SASL

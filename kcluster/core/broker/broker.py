@@ -55,6 +55,7 @@ from kcluster.core.broker.shutdown import Shutdown, ShutdownOverdue
 from kcluster.core.broker.state import BrokerState
 from kcluster.core.broker.status import StatusReporter
 from kcluster.core.broker.traffic import TrafficCounts
+from kcluster.core.broker.transaction_status import TransactionReporter
 from kcluster.core.broker.transactional_requests import TransactionalRequests, TransactionalRetryDue
 from kcluster.core.broker.transactions import TransactionCoordinator
 from kcluster.core.coordinators.groups.sessions import SessionExpiryDue
@@ -208,6 +209,7 @@ class BrokerCore:
             transactional_requests=TransactionalRequests(self.transactions, deadlines),
         )
         self.admission = RequestAdmission(self.context, stopwatch)
+        transaction_reporter = TransactionReporter(state, self.transactions)
         self.status = StatusReporter(
             _state=state,
             _replica_set=self.replica_set,
@@ -216,10 +218,12 @@ class BrokerCore:
             _outgoing=self.outgoing,
             _incoming=self.incoming,
             _transactions=self.transactions,
+            _transaction_reporter=transaction_reporter,
             _read_positions=read_positions,
         )
         self.periodic_tasks = PeriodicTasks(
             _state=state,
+            _transaction_reporter=transaction_reporter,
             _context=self.context,
             _replica_set=self.replica_set,
             _checkpoints=self.checkpoints,

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.replicas import LocalReplicas
     from kcluster.core.broker.roles import ReplicaRoles
     from kcluster.core.broker.state import BrokerState
+    from kcluster.core.broker.transaction_status import TransactionReporter
     from kcluster.core.replication.follower import IncomingStreams
     from kcluster.core.replication.push_sessions import OutgoingStreams
     from kcluster.core.replication.replica import Replica
@@ -86,6 +87,7 @@ class ClockJumpDue(Timer, msgspec.Struct):
 
 class PeriodicTasks(msgspec.Struct, eq=False, dict=True, kw_only=True):
     _state: BrokerState
+    _transaction_reporter: TransactionReporter
     _context: BrokerContext
     _replica_set: LocalReplicas
     _checkpoints: Checkpoints
@@ -147,6 +149,7 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True, kw_only=True):
         self._incoming.acknowledge_idle_streams(turn)
         self._context.producer_ids.retry_block_request(turn)
         self._context.transactions.ended.report_totals(turn)
+        self._transaction_reporter.note_open_transactions(turn)
         self._channel.report_offline_logs(turn, self._roles.is_leader_or_in_isr)
         self._replica_set.write_due_manifests(turn)
         for replica in self._state.replicas.values():

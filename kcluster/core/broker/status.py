@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.replicas import LocalReplicas
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.broker.traffic import TrafficCounts
+    from kcluster.core.broker.transaction_status import TransactionReporter
     from kcluster.core.broker.transactions import TransactionCoordinator
     from kcluster.core.replication.follower import IncomingStreams
     from kcluster.core.replication.push_sessions import OutgoingStreams
@@ -55,6 +56,7 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
     _outgoing: OutgoingStreams
     _incoming: IncomingStreams
     _transactions: TransactionCoordinator
+    _transaction_reporter: TransactionReporter
     _read_positions: ReadPositions
     meter: Callable[[], tuple[list[monitoring.RequestTimes], int]] = lambda: ([], 0)
     """Returns the request times and the number of open connections. The process sets this,
@@ -67,6 +69,7 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
     _replicas_due_ms: int = 0
     _sent_counters: monitoring.BrokerCounters | None = None
     _sent_transactions: list[monitoring.CoordinatedTransaction] = []
+    _sent_transaction_report: monitoring.TransactionReport | None = None
 
     def describe_replicas(
         self, message: monitoring.DescribeReplicas, received: MessageReceived, turn: Turn
@@ -134,6 +137,7 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
         if not sources:
             self._sent.clear()
             return
+        transaction_report = self._transaction_reporter.report(turn)
         changed: list[monitoring.ReplicaState] = []
         removed_partitions: list[TopicPartition] = []
         if turn.now_ms >= self._replicas_due_ms:
@@ -142,11 +146,16 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
             self._replicas_due_ms = turn.now_ms + pause_ms
         counters = self._collect_counters(turn.now_ms)
         transactions = self._open_transactions(turn)
-        is_same = counters == self._sent_counters and transactions == self._sent_transactions
+        is_same = (
+            counters == self._sent_counters
+            and transactions == self._sent_transactions
+            and transaction_report == self._sent_transaction_report
+        )
         if is_same and not changed and not removed_partitions:
             return
         self._sent_counters = counters
         self._sent_transactions = transactions
+        self._sent_transaction_report = transaction_report
         for source in sources:
             request, number = self._watchers.next_message_number(source)
             status = self._status_message(
@@ -156,6 +165,7 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
                 removed_partitions=removed_partitions,
                 counters=counters,
                 transactions=transactions,
+                transaction_report=transaction_report,
             )
             turn.send(source, status)
 
@@ -173,6 +183,7 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
         return changed, removed_partitions
 
     def _full_status(self, request: int, number: int, turn: Turn) -> monitoring.Replicas:
+        transaction_report = self._transaction_reporter.report(turn)
         replicas = sorted(self._state.replicas.items())
         all_states = [self._describe_replica(replica) for _, replica in replicas]
         counters = self._collect_counters(turn.now_ms)
@@ -184,6 +195,7 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
             removed_partitions=[],
             counters=counters,
             transactions=transactions,
+            transaction_report=transaction_report,
         )
 
     def _status_message(
@@ -194,6 +206,7 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
         removed_partitions: Sequence[TopicPartition],
         counters: monitoring.BrokerCounters,
         transactions: list[monitoring.CoordinatedTransaction],
+        transaction_report: monitoring.TransactionReport | None,
     ) -> monitoring.Replicas:
         state = self._state
         notices = self._replica_set.notices
@@ -208,6 +221,7 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
             number=number,
             counters=counters,
             transactions=transactions,
+            transaction_report=transaction_report,
         )
 
     def _open_transactions(self, turn: Turn) -> list[monitoring.CoordinatedTransaction]:
@@ -261,7 +275,7 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
             segments=list(log.segment_sizes()),
             is_in_sync=replica.is_in_sync and not replica.offline,
             problem="unassigned" if is_unassigned else replica.offline,
-            transaction=_oldest_transaction(replica) if leader else None,
+            transaction=self._transaction_reporter.oldest_transaction(replica) if leader else None,
             stalled_by=leader.stalled_by() if leader else [],
             throttled=self._outgoing.throttles.throttled_followers(leader) if leader else [],
         )
@@ -275,14 +289,6 @@ def _describe_follower(follower: FollowerProgress, now_ms: int) -> monitoring.Fo
         acknowledged_offset=follower.log_end if was_heard else None,
         silent_ms=now_ms - follower.heard_ms if was_heard else None,
     )
-
-
-def _oldest_transaction(replica: Replica) -> monitoring.OldestTransaction | None:
-    producers = replica.log.producers
-    for producer_id, first_offset in producers.transactions.open.items():
-        timestamp = producers.last_timestamp(producer_id)
-        return monitoring.OldestTransaction(first_offset, producer_id, timestamp)
-    return None
 
 
 def _status_fingerprint(replica: Replica, throttles: Throttles) -> tuple[object, ...]:

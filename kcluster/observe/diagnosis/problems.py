@@ -46,6 +46,7 @@ class Kind(enum.Enum):
     EXPLAINED_STALL = enum.auto()
     """A high watermark stands still because of a fault or another problem, which decides on the
     health."""
+    HANGING_TRANSACTION = enum.auto()
 
 
 class Problem(msgspec.Struct, frozen=True):
@@ -70,12 +71,21 @@ def diagnose(snapshot: ClusterSnapshot) -> list[Problem]:
     `snapshot.health` are not read, because `with_health` takes them from here."""
     diagnosis = _Diagnosis(snapshot)
     causes = list(diagnosis.find_problems())
-    return [*causes, *diagnosis.find_stalls(causes)]
+    return [*causes, *diagnosis.find_stalls(causes), *diagnosis.find_hanging_transactions()]
 
 
 def way_back(problems: Iterable[Problem]) -> list[Step]:
     """Return the steps that end all these problems, in the order in which they work."""
     return merge_steps(step for problem in problems for step in problem.steps)
+
+
+def without_hanging_transactions(snapshot: ClusterSnapshot) -> ClusterSnapshot:
+    """Return the snapshot for a caller that waits for processes or replicas. A hanging transaction
+    holds up neither."""
+    if not any(partition.hanging_offsets for partition in snapshot.partitions):
+        return snapshot
+    partitions = [msgspec.structs.replace(p, hanging_offsets=[]) for p in snapshot.partitions]
+    return with_health(msgspec.structs.replace(snapshot, partitions=partitions))
 
 
 def steps_for_processes(snapshot: ClusterSnapshot, ids: Iterable[int]) -> list[Step]:
@@ -349,6 +359,20 @@ class _Diagnosis:
             waits_for=broker_names({id for partition in stalled for id in partition.stalled_by}),
             needs_user=not is_explained,
         )
+
+    def find_hanging_transactions(self) -> Iterator[Problem]:
+        blocked = [p for p in self._snapshot.partitions if p.hanging_offsets]
+        steps = [
+            Step(Action.ABORT, (offset,), partition=partition.tp)
+            for partition in blocked
+            for offset in partition.hanging_offsets
+        ]
+        if steps:
+            subject = (
+                "a hanging transaction blocks" if len(steps) == 1 else "hanging transactions block"
+            )
+            text = f"{subject} consumers with read_committed in {partition_names(blocked)}"
+            yield Problem(Kind.HANGING_TRANSACTION, text, steps=steps)
 
     # --- the rest -------------------------------------------------------------------------
 

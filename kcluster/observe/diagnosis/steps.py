@@ -8,12 +8,14 @@ from typing import assert_never
 
 import msgspec
 
+from kcluster.basics.command_hints import command_with_name
+from kcluster.basics.partitions import TopicPartition
 from kcluster.supervisor_client.process_commands import format_process_command
 from kcluster.wire.bus import control as c
 
 
 class Action(enum.IntEnum):
-    """What a step does. Steps work in this order, and none of them loses records."""
+    """What a step does. Steps work in this order, and only ABORT loses records."""
 
     RESUME = enum.auto()
     """This step comes first, because the others may need a coordinator that is paused."""
@@ -26,18 +28,31 @@ class Action(enum.IntEnum):
     """A change of settings needs a broker and the coordinator."""
     START_REGISTRY = enum.auto()
     """The schema registry needs the leader of its topic."""
+    ABORT = enum.auto()
+    """The marker that ends a hanging transaction needs enough in-sync replicas."""
 
 
 class Step(msgspec.Struct, frozen=True):
     action: Action
     ids: tuple[int, ...] = ()
-    """The ids of the processes, or with HEAL the numbers of the faults."""
+    """The ids of the processes, with HEAL the numbers of the faults, and with ABORT the first
+    offset of the transaction."""
     restarted_ids: tuple[int, ...] = ()
     """The brokers that HEAL restarts, because the faults have failed their logs."""
+    partition: TopicPartition | None = None
+    """The partition in which ABORT ends a transaction."""
+
+    def command_line(self, options: str = "") -> str:
+        """Return the command that takes this step. `options` begins with a space."""
+        if self.partition is None:
+            return f"kcluster {self.words}{options}"
+        name = str(self.partition)
+        own = f" --offset {self.ids[0]} --confirm {name}"
+        return command_with_name(self.words, name, own + options)
 
     @property
     def words(self) -> str:
-        """The arguments of `kcluster` that take this step."""
+        """The arguments of `kcluster` that take this step, without those about `partition`."""
         ids = list(self.ids)
         match self.action:
             case Action.RESUME:
@@ -52,15 +67,19 @@ class Step(msgspec.Struct, frozen=True):
                 return "repair"
             case Action.UNTHROTTLE:
                 return "reassign --throttle none"
+            case Action.ABORT:
+                return "transaction abort"
         assert_never(self.action)
 
 
 def merge_steps(steps: Iterable[Step]) -> list[Step]:
-    """Return one step for each action among these steps, in the order in which they work."""
+    """Return one step for each action among these steps, in the order in which they work. Each
+    ABORT stays a step of its own, because its command takes one transaction."""
     by_action: dict[Action, list[Step]] = {}
     for step in steps:
         by_action.setdefault(step.action, []).append(step)
-    return [
+    aborts = by_action.pop(Action.ABORT, [])
+    merged = [
         Step(
             action=action,
             ids=tuple(sorted({id for step in same for id in step.ids})),
@@ -68,3 +87,4 @@ def merge_steps(steps: Iterable[Step]) -> list[Step]:
         )
         for action, same in sorted(by_action.items())
     ]
+    return merged + aborts

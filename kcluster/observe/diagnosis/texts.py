@@ -25,6 +25,9 @@ from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
 from kcluster.supervisor_client.process_commands import process_names
 
 LOSS_WARNING = "this loses the records that the new leaders lack"
+ABORT_WARNING = (
+    "an abort hides the records from read_committed, even if their producer has committed them"
+)
 
 
 def describe_problem(problem: Problem) -> str:
@@ -45,6 +48,8 @@ def describe_step(step: Step) -> str:
             return "start the schema registry"
         case Action.UNTHROTTLE:
             return "remove the throttle"
+        case Action.ABORT:
+            return f"abort the transaction at offset {step.ids[0]} of {step.partition}"
     assert_never(step.action)
 
 
@@ -52,7 +57,7 @@ def format_steps(steps: Sequence[Step], options: str = "") -> str:
     """Return one line for a shell that takes these steps.
 
     `options` names the cluster, as in " -c dev". Commands leave that to `make_hints_runnable`."""
-    return " && ".join(f"kcluster {step.words}{options}" for step in steps)
+    return " && ".join(step.command_line(options) for step in steps)
 
 
 def describe_way_back(problems: Sequence[Problem]) -> Iterator[str]:
@@ -60,6 +65,8 @@ def describe_way_back(problems: Sequence[Problem]) -> Iterator[str]:
     steps = way_back(problems)
     for step in steps:
         yield f"{'next' if step is steps[0] else 'then'}: {format_steps([step])}"
+    if any(step.action is Action.ABORT for step in steps):
+        yield ABORT_WARNING
     if any(problem.needs_user for problem in problems):
         yield "no command mends all of this: remove the cause, and then run kcluster repair"
     elif problems and not steps:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from kcluster.basics import clock
 from kcluster.basics.partitions import partitions_by_topic
 from kcluster.client_core.admin import Operation
 from kcluster.client_core.partition_requests import EARLIEST, LATEST, list_offsets_request
@@ -163,13 +164,14 @@ def poll_open_transactions(state: ClusterState, channel: QueryChannel) -> Operat
     response = yield from channel.send(
         DescribeProducersRequest(topics=topics), len(held_back_partitions)
     )
+    seen_ms = clock.time_ns() // 1_000_000
     codes = set()
     for partition, entry in state.match_response_partitions(response.topics):
         codes.add(entry.error_code)
         for active in entry.active_producers:
             is_oldest = active.current_txn_start_offset == partition.last_stable_offset
             if partition.is_held and is_oldest:
-                partition.held_back = HeldBack(active.producer_id, None, active.last_timestamp)
+                partition.held_back = HeldBack(active.producer_id, None, seen_ms)
                 partition.status = None
                 state.urgent_queries.add("transactional ids")
     if codes & DENIALS:
@@ -195,17 +197,18 @@ def poll_transactional_ids(state: ClusterState, channel: QueryChannel) -> Operat
         return
     request = DescribeTransactionsRequest(transactional_ids=ids)
     describe_response = yield from channel.send(request, len(ids))
-    transactions_by_producer = {
-        entry.producer_id: HeldBack(
+    covered = {
+        (entry.producer_id, topic.topic, index): HeldBack(
             entry.producer_id, entry.transactional_id, entry.transaction_start_time_ms
         )
         for entry in describe_response.transaction_states
         if not entry.error_code and entry.transaction_start_time_ms > 0
+        for topic in entry.topics
+        for index in topic.partitions
     }
     for partition in state.partitions:
-        if (
-            partition.held_back is not None
-            and partition.held_back.producer_id in transactions_by_producer
-        ):
-            partition.held_back = transactions_by_producer[partition.held_back.producer_id]
+        if partition.held_back is None:
+            continue
+        if named := covered.get((partition.held_back.producer_id, *partition.tp)):
+            partition.held_back = named
             partition.status = None

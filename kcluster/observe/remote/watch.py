@@ -20,7 +20,7 @@ from kcluster.errors import (
     RemoteProtocolError,
     UsageError,
 )
-from kcluster.observe.remote.build_status import build_remote_snapshot
+from kcluster.observe.remote.build_status import HELD_MS, build_remote_snapshot
 from kcluster.observe.remote.poller import PollScheduler
 from kcluster.observe.remote.state import ClusterState
 from kcluster.observe.snapshot import ClusterSnapshot, Key
@@ -117,6 +117,12 @@ class ExternalWatch:
         if self._reported:
             self._scheduler.refresh_all()
         self._poll_until(lambda: self._scheduler.has_polled_everything)
+        blocking = (p.held_back for p in self._scheduler.state.partitions if p.held_back)
+        if any(held_back.transactional_id is None for held_back in blocking):
+            # Without a start time, only a second reading shows that a transaction lasts.
+            self._poll_until(lambda: False, HELD_MS)
+            self._scheduler.refresh_all()
+            self._poll_until(lambda: self._scheduler.has_polled_everything)
         return self._build_snapshot()
 
     def snapshots(self, interval_ms: int) -> Iterator[ClusterSnapshot]:

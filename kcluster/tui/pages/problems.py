@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from kcluster.basics.command_hints import make_hints_runnable
 from kcluster.observe.diagnosis.availability import describe_availability
 from kcluster.observe.diagnosis.problems import Kind
+from kcluster.observe.diagnosis.steps import Action
 from kcluster.observe.diagnosis.texts import describe_problem, describe_step
 from kcluster.tui.scroll_page import ScrollPage
 from kcluster.tui.widgets.lines import Line, clean, labelled_lines, wrap_lines
@@ -25,8 +27,11 @@ class Problems(ScrollPage):
             *(("warning", f"{text}: {command}") for text, command in view.warnings),
             *((LABELS.get(p.kind, "problem"), describe_problem(p)) for p in view.diagnosis),
             *(("clients", text) for text in effects),
-            *((f"step {number}", describe_step(step)) for number, step in enumerate(view.steps, 1)),
         ]
+        for number, step in enumerate(view.steps, 1):
+            entries.append((f"step {number}", describe_step(step)))
+            if step.action is Action.ABORT:
+                entries.append(("", make_hints_runnable(step.command_line(f" -c {view.name}"))))
         lines: list[Line] = []
         for label, text in entries:
             texts = wrap_lines(clean(text), width - LABEL)

@@ -14,6 +14,8 @@ from typing import Final, Literal, TypeAlias
 
 import msgspec
 
+from kcluster.basics.partitions import TopicPartition
+
 STALL_MS: Final = 10_000
 """A high watermark is stalled when it has stood still for so long below the log end offset."""
 
@@ -51,7 +53,9 @@ class OldestTransaction(msgspec.Struct, frozen=True):
     first_offset: int
     producer_id: int
     last_timestamp: int
-    """Timestamp of the producer's last batch, in ms since 1970."""
+    """Timestamp of the producer's last batch. Only the commands of earlier releases read it."""
+    seen_ms: int | None = None
+    """When the broker first saw the transaction open, by the wall clock."""
 
 
 class ReplicaState(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
@@ -85,6 +89,29 @@ class CoordinatedTransaction(msgspec.Struct, frozen=True):
     """When the transaction began, by the wall clock."""
 
 
+class LoggedTransaction(msgspec.Struct, frozen=True):
+    """An open transaction, as the leader of one of its partitions knows it."""
+
+    tp: TopicPartition
+    leader_epoch: int
+    producer_id: int
+    first_offset: int
+    seen_ms: int
+    """When the broker first saw the transaction open, by the wall clock."""
+
+
+class TransactionReport(msgspec.Struct, frozen=True):
+    """What a broker knows about open transactions at the wall clock time `at_ms`."""
+
+    at_ms: int
+    in_logs: list[LoggedTransaction]
+    covered: list[tuple[int, TopicPartition]]
+    """The producer ids and partitions of the transactions that this broker coordinates."""
+    complete_shards: dict[int, int]
+    """The leader epoch of each partition of `__transaction_state` whose transactions are all in
+    `covered`."""
+
+
 class Replicas(msgspec.Struct, frozen=True, tag=True, omit_defaults=True):
     """Broker to client: the state of its replicas."""
 
@@ -106,6 +133,7 @@ class Replicas(msgspec.Struct, frozen=True, tag=True, omit_defaults=True):
     """The committed records that this incarnation has truncated, because a leader lacked them."""
     followers: list[FollowerState] = []
     """See `DescribeReplicas.followers_of`."""
+    transaction_report: TransactionReport | None = None
 
 
 class Watch(msgspec.Struct, frozen=True, tag=True):

@@ -373,7 +373,10 @@ class FakeWatchedCluster(FakeTransport):
 
     def _describetransactions(self, broker: int, request: Any) -> Any:
         state = describe_transactions.TransactionState(
-            transactional_id="pay", producer_id=9, transaction_start_time_ms=4
+            transactional_id="pay",
+            producer_id=9,
+            transaction_start_time_ms=4,
+            topics=[describe_transactions.TopicData(topic="t0", partitions=[0])],
         )
         return describe_transactions.DescribeTransactionsResponse(transaction_states=[state])
 

@@ -14,7 +14,13 @@ import msgspec
 from kcluster.basics.wording import broker_names, printable
 from kcluster.errors import KclusterError
 from kcluster.observe.build_status import request_snapshot
-from kcluster.observe.diagnosis.problems import ENDED, Kind, diagnose, way_back
+from kcluster.observe.diagnosis.problems import (
+    ENDED,
+    Kind,
+    diagnose,
+    way_back,
+    without_hanging_transactions,
+)
 from kcluster.processes.worker import Interrupts
 from kcluster.supervisor_client.cleanup import clean_up_logs
 from kcluster.supervisor_client.control import BusClient
@@ -83,7 +89,7 @@ def _give_up_on_repair(load: CheckedLoad, cluster: str) -> list[int]:
     reason for its report. Return the ids of the brokers that stay down."""
     try:
         with connect(cluster) as control, BusClient() as servers:
-            snapshot = request_snapshot(control, servers)
+            snapshot = without_hanging_transactions(request_snapshot(control, servers))
     except KclusterError:
         return []
     problems = diagnose(snapshot)
