@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client_core.results import GroupMember, Subtopology, Tasks
 from kcluster.observe.held_back import HeldBack
+from kcluster.tui.groups.lag_history import Unread
 from kcluster.tui.groups.lag_reasons import explain_idle_members, explain_lag
 from kcluster.tui.groups.watch import GroupWatch
 from tests.support.tui.group_examples import Reading, group, member, partitions, watched
@@ -28,6 +29,18 @@ def test_a_group_without_members_reads_nothing() -> None:
         reason(watched(Reading(empty, lag=5, own=ORDERS))) == "it has no members, so nobody reads"
     )
     assert reason(watched(Reading(empty, own=ORDERS))) == "it has no members now"
+
+
+@pytest.mark.parametrize("members", [[], [FIRST, SECOND]])
+def test_a_group_has_caught_up_if_all_its_lag_is_markers(members: list[GroupMember]) -> None:
+    watch = watched(Reading(group("team", members), lag=1, own=ORDERS))
+    team = watch.groups["team"]
+    lags = [Unread(tp, at, at + 1) for tp, at in team.history.committed.items()]
+    team.history.marker_lags = lags[1:]
+    assert team.catch_up_estimate().brief == "never"
+    team.history.marker_lags = lags
+    assert team.catch_up_estimate().brief == "caught up"
+    assert reason(watch) == "its lag is only transaction markers, which no consumer gets"
 
 
 def test_a_stopped_member_is_named_while_others_read() -> None:

@@ -12,12 +12,14 @@ import time
 from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING, Final
 
-from kcluster.basics.partitions import OFFSETS_TOPIC, TopicPartition
+from kcluster.basics.partitions import OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.client.admin import GROUPS_MS, Admin
 from kcluster.client_core import group_operations as ops
 from kcluster.client_core import results
 from kcluster.client_core.results import GroupListing
 from kcluster.errors import ApiError
+from kcluster.tui.groups.lag_history import Unread
+from kcluster.tui.groups.marker_lags import MarkerLags
 from kcluster.tui.groups.watch import FetchedGroups
 from kcluster.tui.page_sources import PageConnections
 from kcluster.tui.view import View
@@ -45,6 +47,9 @@ class GroupFetcher:
         self.connections = PageConnections(view, GROUPS_MS)
         self._last_admin: Admin | None = None
         self._listings: list[GroupListing] = []
+        self._committed: dict[str, dict[TopicPartition, int]] = {}
+        """The latest committed offsets of all groups, except for share groups."""
+        self._marker_lags = MarkerLags()
         self._list_at = 0.0
         """When the groups are listed again, in monotonic seconds."""
         self._whole_at = 0.0
@@ -75,6 +80,8 @@ class GroupFetcher:
         ]
         listings_to_fetch = self._listings if is_whole else listings_to_describe
         committed = admin._do(ops.committed_offsets_by_group(listings_to_fetch))
+        self._committed = ({} if is_whole else self._committed) | committed
+        marker_lags = self._find_marker_lags(admin, shown_groups)
         shared = [listing for listing in listings_to_fetch if listing.type == results.SHARE]
         unfinished = {}
         for name, starts in (admin._do(ops.share_start_offsets(shared)) if shared else {}).items():
@@ -105,6 +112,7 @@ class GroupFetcher:
             ends=ends,
             unanswered=unanswered,
             problem=problem,
+            marker_lags=marker_lags,
         )
 
     def _listing_problem(self) -> str:
@@ -114,6 +122,18 @@ class GroupFetcher:
             if partition.topic == OFFSETS_TOPIC and partition.leader_replica.role == "down":
                 return "a group coordinator is down"
         return ""
+
+    def _find_marker_lags(self, admin: Admin, shown_groups: Collection[str]) -> set[Unread]:
+        partitions = self._view.partitions
+        if self._view.is_external:  # Others use that cluster, so the TUI reads little from it.
+            commits = [self._committed.get(name, {}) for name in shown_groups]
+        elif any(partition.topic == TRANSACTIONS_TOPIC for partition in partitions):
+            commits = list(self._committed.values())
+        else:
+            return set()
+        leaders = ((partition.tp, partition.leader_replica) for partition in partitions)
+        ends = {tp: log.high_watermark or 0 for tp, log in leaders if log.role == "leader"}
+        return self._marker_lags.find(admin, commits, ends)
 
     def _fetch_passed_ends(
         self, admin: Admin, committed: Mapping[str, Mapping[TopicPartition, int]]

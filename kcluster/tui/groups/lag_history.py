@@ -44,6 +44,14 @@ KEEPS_UP_S: Final = 2.0
 """A group keeps up if its lag falls to what producers write in this time."""
 
 
+class Unread(NamedTuple):
+    """The offsets of a partition from a group's committed offset to the high watermark."""
+
+    tp: TopicPartition
+    start: int
+    end: int
+
+
 class OffsetSample(NamedTuple):
     at_ms: int
     """Monotonic time."""
@@ -128,6 +136,8 @@ class LagHistory:
         """False while the group coordinator does not respond. No lag or rate is known then."""
         self.partitions: Collection[TopicPartition] = ()
         """All partitions of the group's topics."""
+        self.marker_lags: Collection[Unread] = ()
+        """The lags that are known to consist only of transaction markers."""
         self._group_lag = GroupLag()
 
     # --- data -----------------------------------------------------------------------------
@@ -246,6 +256,19 @@ class LagHistory:
     def lag_of(self, tp: TopicPartition) -> int | None:
         return self.samples[-1].lag_of(tp) if self.samples and self.is_current else None
 
+    def has_records_in(self, tp: TopicPartition) -> bool:
+        """Whether the group has a lag in this partition that may be more than markers."""
+        if not self.lag_of(tp):
+            return False
+        last = self.samples[-1]
+        return Unread(tp, last.committed[tp], last.ends[tp]) not in self.marker_lags
+
+    @property
+    def has_only_markers_left(self) -> bool:
+        if not self.lag or not self.group_lag.is_complete:
+            return False
+        return not any(map(self.has_records_in, self.committed))
+
     @property
     def deleted_unread_counts(self) -> dict[TopicPartition, int]:
         """The number of records that were deleted before the group read them, for each partition
@@ -311,6 +334,7 @@ class LagHistory:
             and at is not None
             and at == last.committed.get(tp)
             and last.next_readable_offset(tp) < first.ends.get(tp, 0)
+            and self.has_records_in(tp)
         )
 
     @property
@@ -341,7 +365,7 @@ class LagHistory:
         """Whether the lag is only what was written since the last commit."""
         if not self.group_lag.is_complete:
             return False
-        if self.lag == 0:
+        if self.lag == 0 or self.has_only_markers_left:
             return True
         half = list(self.samples)[len(self.samples) // 2 :]
         lowest = min((sample.lag for sample in half), default=0)
@@ -358,7 +382,7 @@ class LagHistory:
             return CatchUpEstimate("none left", "no records are left for it to read", "warn")
         if self.keeps_up and self.read_per_s:
             return CatchUpEstimate("keeps up", "it keeps up with the producers", "good")
-        if lag == 0:
+        if lag == 0 or self.has_only_markers_left:
             return CatchUpEstimate("caught up", "it has read everything", "good")
         if not self.has_enough_samples:
             return CatchUpEstimate("…", "not known yet: its rate is being measured", "dim")

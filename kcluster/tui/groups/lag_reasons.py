@@ -34,6 +34,7 @@ def explain_lag(group: WatchedGroup, watch: GroupWatch) -> str:
         or lag.problem
         or _explain_streams_not_ready(group)
         or _explain_rebalance(group, watch)
+        or _explain_markers(group)
         or _explain_no_members(group)
         or _explain_open_transaction(group, watch)
         or explain_stuck(group)
@@ -74,6 +75,12 @@ def _explain_rebalance(group: WatchedGroup, watch: GroupWatch) -> str | None:
     return f"it has been rebalancing for {lasts_ms // 1000} s: {cause}"
 
 
+def _explain_markers(group: WatchedGroup) -> str | None:
+    if not group.history.has_only_markers_left:
+        return None
+    return "its lag is only transaction markers, which no consumer gets"
+
+
 def _explain_no_members(group: WatchedGroup) -> str | None:
     if group.described is None or group.members:
         return None
@@ -100,7 +107,7 @@ def _explain_stuck_members(group: WatchedGroup) -> str | None:
     moving = False
     for member in group.members:
         stuck = [tp for tp in member.partitions if history.samples and history.is_stuck(tp)]
-        if stuck and not any(map(history.lag_of, set(member.partitions).difference(stuck))):
+        if stuck and not any(map(history.has_records_in, set(member.partitions).difference(stuck))):
             stopped.append((member, stuck))
         elif not moving and any(history.read_rate(tp) for tp in member.partitions):
             moving = True

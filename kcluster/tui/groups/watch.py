@@ -11,7 +11,7 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.client_core import results
 from kcluster.client_core.results import Group, GroupListing, GroupMember, GroupState
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
-from kcluster.tui.groups.lag_history import NOBODY_READS, CatchUpEstimate, LagHistory
+from kcluster.tui.groups.lag_history import NOBODY_READS, CatchUpEstimate, LagHistory, Unread
 from kcluster.tui.widgets.names import Names
 
 if TYPE_CHECKING:
@@ -42,6 +42,8 @@ class FetchedGroups(NamedTuple):
     """The groups whose offsets were requested in vain."""
     problem: str = ""
     """Why the groups cannot be listed; empty if they can."""
+    marker_lags: Collection[Unread] = ()
+    """The lags that are known to consist only of transaction markers."""
 
 
 @dataclass(slots=True)
@@ -98,7 +100,8 @@ class WatchedGroup:
         if self.is_connect_group:
             return CatchUpEstimate("", "it has no lag", "dim")
         lag = self.history.group_lag
-        if self.described is not None and not self.members and lag.total and lag.is_complete:
+        has_records = lag.total and lag.is_complete and not self.history.has_only_markers_left
+        if self.described is not None and not self.members and has_records:
             return NOBODY_READS
         return self.history.catch_up_estimate()
 
@@ -190,6 +193,7 @@ class GroupWatch:
         starts = {tp: log.log_start for tp, log in logs.items() if log.log_start}
         for watched in answered:
             partitions = [tp for topic in sorted(watched.topics) for tp in by_topic[topic]]
+            watched.history.marker_lags = fetched.marker_lags
             watched.history.add(
                 at_ms=fetched.at_ms,
                 committed=fetched.committed[watched.name],

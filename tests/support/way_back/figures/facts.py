@@ -254,15 +254,18 @@ class Facts:
     def writes_per_s(self) -> float:
         return self.total(lambda p: p.per_second(Facts.high_watermark))
 
+    def has_read_all_records(self) -> bool:
+        return not self.names(lambda p: p.lag() and p.committed() < p.at_leader().log.records_end)
+
     def outlook(self) -> list[str]:
         """Return all words for the trend and for the end of the lag that are true."""
         growth = self.per_second(Facts.lag)
         words = _trends(growth, STEADY_PER_S)
-        if self.lag() == 0:
+        if self.has_read_all_records():
             words += ["caught up", "has read everything"]
         if self.reads_per_s() and self.lag() <= KEEPS_UP_S * self.writes_per_s():
             words.append("keeps up")
-        elif self.lag() and growth >= 0:
+        elif not self.has_read_all_records() and growth >= 0:
             words += ["never", "reads slower" if self.reads_per_s() else "nothing is read"]
         return words
 

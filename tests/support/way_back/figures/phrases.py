@@ -33,6 +33,7 @@ DIAGNOSIS = [
 ]
 REASONS = [
     "{records_without_commit} records in {partitions_without_commit} partitions? without a commit",
+    "its lag is {only_markers} transaction markers, which no consumer gets",
     "producers write {no_writes}",
     "it reads {reads} records/s, and producers write {writes} records/s",
     "more members can help: {members} member for {partitions} partitions",
@@ -47,8 +48,8 @@ PHRASES = {
     "status": [
         r"^\S+ {health} brokers {running_brokers}/{brokers}",
         "{broker} {state} up {uptime}",
-        "the last stable offset of {held_back} has stood still for {transaction_age}",
-        "because of producer {producer}, whose transaction may be hanging",
+        "the last stable offset of {held_back} has stood still for (?:at least )?{transaction_age}",
+        "because of a transaction of producer {producer}",
         "because of transactional id {transaction}",
         *DIAGNOSIS,
     ],

@@ -18,7 +18,7 @@ from tests.support.waiting import wait_until
 from tests.support.way_back.cases import BROKERS, COORDINATOR, KINDS, Fault
 from tests.support.way_back.figures.reading import Screen, find_disagreements
 from tests.support.way_back.figures.witness import Deeds, Witness, read_logs
-from tests.support.way_back.figures.workload import GROUPS, PAID, Workload
+from tests.support.way_back.figures.workload import GROUPS, PAID, StreamWorkload, Workload
 from tests.support.way_back.run import SweptCluster, new_cluster
 
 SIZE = (280, 56)
@@ -41,11 +41,15 @@ PATIENCE_S = 60
 HEALTHY = "healthy"
 BLACKOUT = "blackout"
 """All brokers lose power, and start again."""
+SHIFTS_S = {"past": -3_600, "future": 3_600}
+"""In these states, a healthy cluster has short transactions with timestamps shifted by this."""
+FALSE_ALARM = r"\b[Hh]anging|DEGRADED|of producer \d|still for \d{3}|readers wait \d+ ?[mh]"
+"""No reading in these states may have such a text, not even for a moment."""
 
 
 class State(NamedTuple):
     kind: str
-    """HEALTHY, BLACKOUT, or a kind of fault."""
+    """HEALTHY, BLACKOUT, a key of SHIFTS_S, or a kind of fault."""
     victim: str = "broker"
     """COORDINATOR, "group-coordinator", or "broker" for one that coordinates no group."""
 
@@ -56,6 +60,7 @@ class State(NamedTuple):
 STATES = [
     State(BLACKOUT),
     State(HEALTHY),
+    *map(State, SHIFTS_S),
     *map(State, KINDS),
     State("kill", "group-coordinator"),
     State("kill", COORDINATOR),
@@ -72,6 +77,8 @@ def sweep(state: State, open_terminal: Callable[..., Terminal]) -> list[str]:
         status = cluster.status()
         directories = {id: Path(status.directory_of(id)) for id in (*BROKERS, COORDINATOR)}
         workload = Workload(cluster.clients.config)
+        if state.kind in SHIFTS_S:
+            workload = StreamWorkload(cluster.clients.config, SHIFTS_S[state.kind])
         stack.enter_context(workload.running())
         witness = Witness(cluster.clients.config, directories, workload, deeds)
         _await_page(terminal, "group lag")
@@ -87,7 +94,9 @@ def sweep(state: State, open_terminal: Callable[..., Terminal]) -> list[str]:
             deeds.commands = dict.fromkeys(BROKERS, KINDS["power"])
             deeds.starts = dict.fromkeys(BROKERS, 2)
             cluster.follow_steps()
-        elif state.kind != HEALTHY:
+            cluster.take_step(f"kcluster repair -c {cluster.name}")
+            cluster.follow_steps()  # The power failure may have left hanging transactions.
+        elif state.kind in KINDS:
             fault = Fault(state.kind, _choose_victim(state, witness))
             if state.kind != "power":
                 deeds.logs_before[fault.process] = read_logs(directories[fault.process])
@@ -98,10 +107,43 @@ def sweep(state: State, open_terminal: Callable[..., Terminal]) -> list[str]:
         deeds.broken_s = (before_s, time.time())
         _measure_for(WINDOW_S, witness)
         found = _lasting_disagreements(cluster, terminal, witness, is_resting=False)
+        if state.kind in SHIFTS_S:
+            found |= _false_alarms(cluster, terminal)
         workload.is_resting = True
         _measure_for(AGE_S, witness)
         found |= _lasting_disagreements(cluster, terminal, witness, is_resting=True)
+        if state.kind in SHIFTS_S:
+            _measure_for(WINDOW_S, witness)
+            found |= _false_alarms(cluster, terminal) | _groups_not_at_end(terminal)
         return [f"{what}: {why}" for what, why in sorted(found.items())]
+
+
+def _false_alarms(cluster: SweptCluster, terminal: Terminal) -> dict[str, str]:
+    screens = _read_pages(terminal)
+    for key in "TEF!":
+        _await_page(terminal, "HIGH-WM.*─ load")
+        terminal.press(key)
+        screens.append(Screen(f"page {key}", _await_page(terminal, r"\A(?!.*─ group lag)")))
+        terminal.press("O")
+    for command in ("status", "doctor", "transaction ls", f"why {PAID}-0"):
+        screens.append(Screen(command, cluster.run(*command.split(), "-c", cluster.name).stdout))
+    return {
+        f"false alarm in {name}": line
+        for name, text in screens
+        for line in text.splitlines()
+        if re.search(FALSE_ALARM, line)
+    }
+
+
+def _groups_not_at_end(terminal: Terminal) -> dict[str, str]:
+    """Return what is said of the groups that have read all of `paid`, unless it is just that."""
+    details = [text for name, text in _read_pages(terminal) if name == "group"]
+    found = {}
+    for group in ("at-end", "transactional"):
+        [text] = [text for text in details if text.startswith(f"╭─ group {group} ")]
+        if "has read everything" not in text or "committed nothing" in text:
+            found[f"false alarm for group {group}"] = text
+    return found
 
 
 def _choose_victim(state: State, witness: Witness) -> str:

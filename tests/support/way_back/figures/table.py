@@ -63,6 +63,7 @@ LEVELS = {
     "lossy": Figure(f"{CLIENTS}, and {FILES}", Names(may_have_more=True),
         lambda f: f.now.deeds.lossy, NAMES),
     "held_back": Figure(OFFSETS, SAME, Facts.held_back, r"\w+-\d|\d partitions"),
+    "only_markers": Figure(FILES, SAME, lambda f: "only" if f.has_read_all_records() else [], WORD),
     "producer": Figure(FILES, SAME, Facts.transactional_producers),
     "transaction": Figure(OFFSETS, SAME, lambda f: [TRANSACTIONAL_ID] if f.held_back() else [],
         WORD),

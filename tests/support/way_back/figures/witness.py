@@ -28,8 +28,9 @@ WRITE_S = 3
 its last write."""
 RATE_S = 8
 """A rate is measured over at least this time."""
-BATCH_HEADER = struct.Struct(">qi11xi16xq")
-"""baseOffset, batchLength, lastOffsetDelta and producerId (Kafka's "Record Batch")."""
+BATCH_HEADER = struct.Struct(">qi9xhi16xq")
+"""baseOffset, batchLength, attributes, lastOffsetDelta and producerId (Kafka's "Record Batch")."""
+IS_CONTROL = 0x20
 BYTES_BEFORE_BATCH = 12
 """batchLength counts neither baseOffset nor itself."""
 
@@ -42,6 +43,8 @@ class Log(NamedTuple):
     leader_epoch: int
     producer_id: int
     """The producer of the last batch."""
+    records_end: int
+    """The offset after the last record that is no transaction marker."""
 
 
 class Process(NamedTuple):
@@ -239,20 +242,26 @@ def _read_log(directory: Path) -> Log:
     segments = sorted(directory.glob("*.log"))
     data = segments[-1].read_bytes()
     end = int(segments[-1].stem)
+    records_end = end
     producer_id = -1
     position = 0
     while position + BATCH_HEADER.size <= len(data):
-        base_offset, length, last_delta, producer_id = BATCH_HEADER.unpack_from(data, position)
+        base_offset, length, flags, last_delta, producer_id = BATCH_HEADER.unpack_from(
+            data, position
+        )
         position += BYTES_BEFORE_BATCH + length
         if length <= 0 or position > len(data):
             break
         end = base_offset + last_delta + 1
+        if not flags & IS_CONTROL:
+            records_end = end
     checkpoint = directory / "leader-epoch-checkpoint"
     # The version and the count come first, and the last entry is a checksum.
     entries = checkpoint.read_text().splitlines()[2:-1] if checkpoint.exists() else []
     return Log(
         start=int(segments[0].stem),
         end=end,
+        records_end=records_end,
         producer_id=producer_id,
         size=sum(segment.stat().st_size for segment in segments),
         segments=len(segments),

@@ -55,8 +55,8 @@ def topic_partition(name: str, *offset: int) -> TopicPartition:
 class _Member:
     """Fetches all that it can, and commits as far as its habit has let it work."""
 
-    def __init__(self, config: dict[str, Any], group: str) -> None:
-        self._habit = HABITS[group]
+    def __init__(self, config: dict[str, Any], group: str, habit: Habit) -> None:
+        self._habit = habit
         own = {"group.id": group, "client.id": group, "auto.offset.reset": self._habit.reset}
         self.consumer = Consumer(config | own | {"enable.auto.commit": False})
         self.consumer.subscribe(self._habit.topics)
@@ -80,6 +80,8 @@ class _Member:
 
 
 class Workload:
+    habits = HABITS
+
     def __init__(self, config: dict[str, Any]) -> None:
         self.is_resting = False
         """While this is set, nobody writes or commits, and the members stay in their groups."""
@@ -127,19 +129,29 @@ class Workload:
         till.abort_transaction(TIMEOUT_S)
         self._begin_transaction(partitions=3)
         till.commit_transaction(TIMEOUT_S)
-        for group in HABITS:
-            self._members[group] = _Member(self._config, group)
+        for group, habit in self.habits.items():
+            self._members[group] = _Member(self._config, group, habit)
         with contextlib.closing(Consumer(self._config | {"group.id": "stopped"})) as stopped:
             offsets = [topic_partition(name, BACKLOG - 50) for name in PARTITIONS]
             stopped.commit(offsets=offsets, asynchronous=False)
         wait_until(self._have_all_joined, "each member has its partitions")
-        consumer = self._members["transactional"].consumer
         till.begin_transaction()
+        self._commit_with_offsets()
+        self._begin_transaction(partitions=1)
+        self.transaction_begun_s = (before_s, time.time())
+
+    def _commit_with_offsets(self) -> None:
+        till = self._producers[TRANSACTIONAL_ID]
+        consumer = self._members["transactional"].consumer
         positions = consumer.position(consumer.assignment())
         till.send_offsets_to_transaction(positions, consumer.consumer_group_metadata(), TIMEOUT_S)
         till.commit_transaction(TIMEOUT_S)
-        self._begin_transaction(partitions=1)
-        self.transaction_begun_s = (before_s, time.time())
+
+    def _timestamp_ms(self) -> int:
+        return int(time.time() * 1000)
+
+    def _continue_transactions(self) -> None:
+        """Leave the last transaction open."""
 
     def _have_all_joined(self) -> bool:
         for member in self._members.values():
@@ -147,11 +159,11 @@ class Workload:
         has_read = len(self._members["transactional"].fetched) == 3
         return has_read and all(member.consumer.assignment() for member in self._members.values())
 
-    def _begin_transaction(self, *, partitions: int) -> None:
+    def _begin_transaction(self, *, partitions: int, records: int = 40) -> None:
         till = self._producers[TRANSACTIONAL_ID]
         till.begin_transaction()
-        for index in list(range(partitions)) * 40:
-            till.produce(PAID, VALUE, partition=index)
+        for index in list(range(partitions)) * records:
+            till.produce(PAID, VALUE, partition=index, timestamp=self._timestamp_ms())
         assert till.flush(TIMEOUT_S) == 0
 
     def _run(self) -> None:
@@ -162,6 +174,7 @@ class Workload:
             self._producers["steady"].poll(0)
             for member in self._members.values():
                 member.fetch(self.received_bytes)
+            self._continue_transactions()
             if self.is_resting:
                 continue
             self._write(round((now_s - self.written_at_s) * WRITES_PER_S))
@@ -174,10 +187,42 @@ class Workload:
     def _write(self, count: int) -> None:
         producer = self._producers["steady"]
         for topic, index in list(PARTITIONS.values()) * count:
-            producer.produce(topic, VALUE, partition=index, on_delivery=self._on_delivery)
+            producer.produce(
+                topic,
+                VALUE,
+                partition=index,
+                timestamp=self._timestamp_ms(),
+                on_delivery=self._on_delivery,
+            )
 
     def _on_delivery(self, error: KafkaError | None, message: Message) -> None:
         if error is None:
             name = f"{message.topic()}-{message.partition()}"
             self.acknowledged_at_s[name] = time.time()
             self.acknowledged_ends[name] = message.offset() + 1
+
+
+class StreamWorkload(Workload):
+    """Commits several transactions a second, and gives all records another time than the present.
+    When it rests, no transaction is open, and two groups have read `paid` to its end."""
+
+    habits = HABITS | {"at-end": Habit([PAID], math.inf)}
+
+    def __init__(self, config: dict[str, Any], shift_s: int) -> None:
+        super().__init__(config)
+        self._shift_s = shift_s
+        self._is_open = True
+
+    def _timestamp_ms(self) -> int:
+        return super()._timestamp_ms() + self._shift_s * 1000
+
+    def _continue_transactions(self) -> None:
+        if not self._is_open:
+            self._producers[TRANSACTIONAL_ID].begin_transaction()
+        self._commit_with_offsets()
+        self._members["at-end"].work(STEP_S)
+        self._is_open = not self.is_resting
+        if self._is_open:
+            before_s = time.time()
+            self._begin_transaction(partitions=3, records=2)
+            self.transaction_begun_s = (before_s, time.time())
