@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import re
 import time
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -53,13 +55,19 @@ def lose_markers(cluster: SweptCluster, consumer: Consumer) -> None:
     producers[0].send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), TIMEOUT_S)
     for topic in TOPICS:
         run(cluster, f"topic alter {topic} -X flush.messages=1000000")
-    assert cluster.status().is_ok, "the transaction coordinator knows these transactions"
+    status = cluster.status()
+    assert status.is_ok, "the transaction coordinator knows these transactions"
+    directory = Path(status.directory_of("1")).parent
+    logs = [path for topic in TOPICS for path in directory.glob(f"broker-*/{topic}-0/*.log")]
+    synced_sizes = {path: path.stat().st_size for path in logs}
     for producer in producers:
         producer.abort_transaction(TIMEOUT_S)
     wait_until(
         lambda: cluster.run("transaction", "ls", "-c", cluster.name).stdout.count("Complete") == 2
     )
     run(cluster, "kill-broker --all --power-loss")
+    for path, size in synced_sizes.items():  # The power loss keeps a random part of the markers.
+        os.truncate(path, size)
 
 
 def test_the_printed_steps_free_the_consumers(terminal: Callable[..., Terminal]) -> None:
