@@ -168,7 +168,8 @@ def _abort_action(view: View, step: Step) -> ClusterAction:
         with view.admin(TIMEOUT_MS) as admin:
             admin.abort_transaction(step.partition, step.ids[0])
 
-    command = make_hints_runnable(step.command_line(f" -c {view.name}"))
+    options = "" if view.name == DEFAULT_CLUSTER else f" -c {view.name}"
+    command = make_hints_runnable(step.command_line(options))
     return ClusterAction(command, -1, "aborting", "the transaction is aborted", abort)
 
 
