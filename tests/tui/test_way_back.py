@@ -134,7 +134,7 @@ def test_each_kind_of_step_runs_its_own_command(tui: Tui, action: Action) -> Non
     step = Step(action, (2,))
     assert actions.step_action(tui.app.view, step).command == f"kcluster {step.words}"
     tui.app.take_step(step)
-    assert (not tui.commands) == (action is Action.RESTART)
+    assert (not tui.commands) == (action in (Action.RESTART, Action.ABORT))
 
 
 # --- the target of keys
