@@ -7,8 +7,10 @@ import itertools
 import pytest
 
 from kcluster.basics.limits import LIMITS
+from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core.broker import admission
 from kcluster.core.turn import ProcessStalled, Request
+from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.fetch import FetchRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
@@ -56,6 +58,18 @@ def test_other_requests_are_served_while_large_ones_wait(stage: Stage) -> None:
     assert answered(member) == [2]
     stage.wait(PAUSE_MS)
     assert answered(member) == [3]
+
+
+def test_a_large_request_waits_after_a_stall_until_the_broker_is_unfenced(stage: Stage) -> None:
+    member = stage[1]
+    member.asks(large(), 12)
+    member.run(ProcessStalled(10_000))
+    heartbeat = member.heard(bus.Heartbeat)[-1]
+    for is_fenced in (True, False):
+        reply = bus.HeartbeatReply(heartbeat.broker_epoch, heartbeat.nonce, is_fenced)
+        member.hears(COORDINATOR, reply)
+        stage.wait(0)
+        assert answered(member) == ([] if is_fenced else [1])
 
 
 def test_a_fast_large_request_causes_no_pause(stage: Stage) -> None:

@@ -190,3 +190,15 @@ def test_a_follower_and_an_unknown_partition_are_refused() -> None:
     assert trimmed(stage[1].answer()) == (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, -1)
     stage[1].asks(trim(3, topic="__consumer_offsets"), 2)
     assert trimmed(stage[1].answer()) == (ErrorCode.INVALID_TOPIC_EXCEPTION, -1)
+
+
+def test_a_record_that_is_not_committed_is_not_deleted_later_either() -> None:
+    stage = filled(2)
+    stage[1].asks(produce(b"uncommitted", acks=1), 9)
+    stage[1].answer()
+    stage[1].asks(trim(11), 2)
+    assert trimmed(stage[1].answer()) == (ErrorCode.OFFSET_OUT_OF_RANGE, -1)
+    stage.deliver()
+    stage[1].asks(trim(5), 2)
+    stage.wait(1000)
+    assert trimmed(stage[1].answer()) == (ErrorCode.NONE, 5)

@@ -10,6 +10,7 @@ from kcluster.basics.partitions import LogHistory
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
 from kcluster.core import traces
 from kcluster.core.broker.periodic_tasks import RetentionDue, TaskDue
+from kcluster.core.log.checkpoints import RECOVERY_POINTS
 from kcluster.core.metadata import records as r
 from kcluster.core.replication.follower_state import FollowerPhase
 from kcluster.core.turn import MessageReceived, Request, Sync, SyncCompleted
@@ -21,6 +22,11 @@ from kcluster.wire.messages.list_offsets import (
     ListOffsetsRequest,
     ListOffsetsTopic,
 )
+from kcluster.wire.messages.offset_for_leader_epoch import (
+    OffsetForLeaderEpochRequest,
+    OffsetForLeaderPartition,
+    OffsetForLeaderTopic,
+)
 from kcluster.wire.records.batches import Record, build_batch
 from tests.support.core.broker.stage import (
     TOPIC_ID,
@@ -31,6 +37,7 @@ from tests.support.core.broker.stage import (
     produce,
     produced,
 )
+from tests.support.core.broker.trimming import trim
 
 HISTORY = LogHistory(cluster_id="", last_restore=0)
 """The metadata of a stage has no cluster id."""
@@ -287,6 +294,32 @@ def test_a_new_leader_truncates_the_old_one_by_epochs() -> None:
     assert stage[1].traced(traces.Truncated)
 
 
+def test_a_follower_truncates_only_the_records_that_its_leader_lacks() -> None:
+    """The first record is above the high watermarks of both brokers (INV-8)."""
+    stage = trio()
+    stage.kill(3)
+    write(stage, 1, b"on both")
+    stage.deliver()
+    write(stage, 1, b"lost")
+    stage.wires.clear()
+    stage.change(leader=2)
+    stage.deliver(lambda source, target, m: isinstance(m, bus.Push))
+    assert stage[1].records() == [b"on both"]
+
+
+def test_a_follower_that_led_an_empty_epoch_goes_on_after_its_last_record() -> None:
+    """It names the epoch of its last record, and not the last epoch that it knows (INV-3)."""
+    stage = trio()
+    write(stage, 1, b"a")
+    stage.deliver()
+    stage.change(leader=2)
+    stage.change(leader=3)
+    write(stage, 3, b"b")
+    stage.deliver()
+    assert produced(stage[3].answer()).base_offset == 1
+    assert stage[2].records() == [b"a", b"b"]
+
+
 def test_truncation_is_a_dialogue_over_several_epochs() -> None:
     """Two logs that diverged in several epochs agree on their last common one (KIP-279)."""
     stage = Stage(2)
@@ -340,6 +373,30 @@ def test_an_old_leader_cannot_commit() -> None:
     assert stage[2].records() == stage[3].records() == []
 
 
+@pytest.mark.parametrize("offset", [0, 1])
+def test_a_fetch_is_fenced_before_the_new_epoch_has_a_record(offset: int) -> None:
+    """The second fetch would take the fast path at offset 0, and wait at offset 1 (INV-7)."""
+    stage = trio()
+    write(stage, 1, b"a")
+    stage.deliver()
+    stage[1].answer()
+    stage[1].asks(fetch(0, current_leader_epoch=0), 12)
+    assert fetched(stage[1].answer()).records
+    stage.change(leader=1)
+    stage[1].asks(fetch(offset, current_leader_epoch=0), 12)
+    assert fetched(stage[1].answer()).error_code == ErrorCode.FENCED_LEADER_EPOCH
+
+
+def test_a_client_with_an_older_epoch_is_not_told_where_to_truncate() -> None:
+    stage = trio()
+    stage.change(leader=1)
+    partition = OffsetForLeaderPartition(current_leader_epoch=0, leader_epoch=0)
+    topic = OffsetForLeaderTopic(topic="orders", partitions=[partition])
+    stage[1].asks(OffsetForLeaderEpochRequest(topics=[topic]), 4)
+    [part] = stage[1].answer().topics[0].partitions
+    assert part.error_code == ErrorCode.FENCED_LEADER_EPOCH
+
+
 def test_messages_of_ended_incarnations_are_ignored() -> None:
     stage = trio()
     write(stage, 1, b"a")
@@ -350,6 +407,37 @@ def test_messages_of_ended_incarnations_are_ignored() -> None:
     ack = bus.Ack([bus.AckEntry(stream, 1, 0, 0)])
     stage[1].hears(2, ack, epoch=1)
     assert stage[1].log.high_watermark == 0
+
+
+@pytest.mark.parametrize("follower", ["running", "killed", "restarted"])
+def test_a_late_open_commits_a_record_only_if_its_incarnation_still_runs(follower: str) -> None:
+    stage = Stage(2)
+    stage.create([1, 2])
+    write(stage, 1, b"a")
+    stage.deliver(lambda source, target, m: isinstance(m, bus.Ack))
+    stage.change(leader=1)
+    assert produced(stage[1].answer()).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+    [late_open] = stage.waiting(bus.Open)
+    if follower == "killed":
+        stage.kill(2)
+    elif follower == "restarted":
+        stage.restart(2, "lossy")
+    stage[1].hears(2, late_open, epoch=1)
+    stage[1].asks(fetch(0, max_wait_ms=0), 12)
+    assert bool(fetched(stage[1].answer()).records) == (follower == "running")
+
+
+def test_a_follower_is_not_proposed_by_an_open_that_waited_while_it_restarted() -> None:
+    """The leader learns of its epoch and of the new incarnation at the same time (INV-10)."""
+    stage = Stage(2)
+    stage.create([1, 2], isr=[1])
+    stage.wires.clear()
+    stage.change(leader=1, to=[2])
+    stage.deliver()
+    stage.restart(2, "lossy")
+    assert stage[1].heard(bus.AlterPartition) == []
+    stage.deliver()
+    assert stage[1].heard(bus.AlterPartition)
 
 
 def test_a_broker_that_comes_back_catches_up_and_joins_again() -> None:
@@ -460,6 +548,23 @@ def test_a_follower_that_begins_at_the_log_start_knows_the_batches_before_it() -
     stage.restart(2)
     stage.deliver()
     assert sequences(stage[2]) == [(n, n) for n in range(5)]
+
+
+def test_a_new_leader_takes_no_batch_for_a_duplicate_that_it_has_not_copied() -> None:
+    """It began at its leader's log start, with the producers' state at that offset (INV-14)."""
+    stage = Stage(2)
+    stage.create([1, 2], isr=[1])
+    send(stage, 0, b"deleted")
+    send(stage, 1, b"not copied")
+    stage[1].asks(trim(1), 2)
+    stage.deliver(lambda source, target, m: isinstance(m, bus.Push))
+    stage.change(leader=2, isr=[2])
+    repeated = build_batch(
+        [Record(b"not copied")], producer_id=7, producer_epoch=0, base_sequence=1
+    )
+    stage[2].asks(produce(data=repeated), 9)
+    assert produced(stage[2].answer()).base_offset == 1
+    assert stage[2].records() == [b"not copied"]
 
 
 def test_retention_of_all_records_makes_no_follower_forget_their_producers() -> None:
@@ -585,6 +690,21 @@ def test_after_a_power_cut_only_what_was_synced_counts_as_committed() -> None:
     follower.run()
     stage.restart(2)
     assert not stage[2].replica.offline
+
+
+def test_a_power_cut_that_takes_only_unsynced_records_is_not_reported_as_damage() -> None:
+    """The checkpointed recovery point covers only what is synced (INV-18)."""
+    stage = Stage(1, log_flush_offset_checkpoint_interval_ms="100")
+    stage.create([1], flush_messages="2")
+    write(stage, 1, b"a", b"b")
+    write(stage, 1, b"unsynced")
+    stage.wait(100)
+    disk = stage[1].disk
+    disk.write_durably(RECOVERY_POINTS, bytes(disk.files[RECOVERY_POINTS].data))
+    disk.lose_power()
+    assert stage.restart(1, "lossy").records() == [b"a", b"b"]
+    [register] = stage[1].heard(bus.Register)
+    assert not register.logs[0].is_damaged
 
 
 def test_an_eligible_leader_keeps_a_log_that_begins_behind_its_leader_s() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.partitions import LogHistory
 from kcluster.basics.process_ids import SUPERVISOR
 from kcluster.core.controller.controller import START_WAIT_MS
 from kcluster.core.controller.log_comparison import LOGS_WAIT_MS
@@ -184,6 +185,23 @@ def test_a_clean_shutdown_counts_only_with_the_last_broker_epoch(is_last_run: bo
     assert roles(playbook) == ((1, [1], [2, 3]) if is_last_run else (-1, [], [2, 3]))
     causes = {trace.cause for trace in playbook.traced(IsrShrunk)}
     assert (ControllerCause.OLD_FILES in causes) != is_last_run
+
+
+@pytest.mark.parametrize(
+    ("history", "leader"),
+    [(LogHistory("ours", 0), 1), (LogHistory("theirs", 0), -1), (LogHistory("ours", 1000), -1)],
+)
+def test_a_log_of_another_cluster_or_restore_does_not_lead(
+    history: LogHistory, leader: int
+) -> None:
+    playbook = Playbook(cluster_id="ours")
+    playbook.join(1, 2, 3)
+    topic_id = playbook.make_topic("t", [1, 2], configs={"min.insync.replicas": "2"})
+    playbook.die(2)
+    playbook.die(1)
+    playbook.register(1, logs=[bus.LogEnd(topic_id, 0, 0, 10, history=history)])
+    playbook.heartbeat(1)
+    assert playbook.partition().leader == leader
 
 
 # --- reports of other replicas --------------------------------------------------------------

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import errno
+from collections.abc import Callable
 
 import pytest
 
@@ -70,6 +71,17 @@ def test_no_buffer_of_a_request_is_kept_after_a_failed_write() -> None:
     bench.refuse_next_write()
     bench.commit()
     data.append(0)  # This raises BufferError while a view of the buffer exists.
+
+
+@pytest.mark.parametrize("append", [Bench.produce, Bench.replicate])
+def test_a_failed_log_accepts_no_batch(append: Callable[[Bench, bytearray], object]) -> None:
+    bench = Bench()
+    bench.produce()
+    bench.refuse_next_write()
+    bench.commit()
+    with pytest.raises(ApiError) as caught:
+        append(bench, batch(leader_epoch=0))
+    assert caught.value.code == ErrorCode.KAFKA_STORAGE_ERROR
 
 
 def test_a_failed_log_accepts_no_marker() -> None:

@@ -235,6 +235,14 @@ def without_snapshot_of_deleted_batches() -> Bench:
     return bench
 
 
+def with_first_snapshot_of_another_log() -> Bench:
+    other = Bench()
+    other.produce(batch(producer_id=8, producer_epoch=0, base_sequence=0))
+    bench = without_snapshot_of_deleted_batches()
+    bench.disk.write_durably(bench.log.snapshots.path(1), other.log.producers.encode())
+    return bench
+
+
 @pytest.mark.parametrize("restart", RESTARTS)
 @pytest.mark.parametrize(
     "damaged",
@@ -242,6 +250,7 @@ def without_snapshot_of_deleted_batches() -> Bench:
         with_old_compacted_segment,
         with_segment_of_another_topic,
         without_snapshot_of_deleted_batches,
+        with_first_snapshot_of_another_log,
     ],
 )
 def test_a_log_keeps_its_records_and_asks_for_a_copy_until_it_is_emptied(

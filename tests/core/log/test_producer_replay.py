@@ -38,6 +38,24 @@ def test_a_truncation_keeps_the_producers_of_earlier_batches_that_are_not_writte
     assert not bench.produce(idempotent(0, sequence=1)).is_duplicate
 
 
+def test_deleted_batches_stay_known_when_later_uncommitted_ones_are_truncated() -> None:
+    """The only snapshot is above the high watermark, and has only the five uncommitted batches."""
+    bench = Bench()
+    bench.produce(idempotent(1, sequence=0))
+    bench.log.roll(bench.turn)
+    bench.log.snapshots.delete_above(bench.turn, 0)  # Compaction deletes snapshots too.
+    for sequence in range(1, 6):
+        bench.produce(idempotent(1, sequence))
+    bench.log.roll(bench.turn)
+    bench.commit()
+    bench.log.set_high_watermark(1)
+    bench.log.advance_log_start(bench.turn, 1)
+    bench.commit()
+    bench.log.truncate_to(bench.turn, 1)
+    repeated = bench.produce(idempotent(1, sequence=0))
+    assert (repeated.is_duplicate, repeated.base_offset) == (True, 0)
+
+
 def test_a_marker_that_a_snapshot_contains_is_forgotten_with_its_truncation() -> None:
     """The entries of a snapshot do not say where the marker is."""
     bench = Bench()

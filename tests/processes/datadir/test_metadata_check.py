@@ -9,10 +9,14 @@ from pathlib import Path
 import pytest
 
 from kcluster.core.log.partition_metadata import format_metadata
-from kcluster.core.metadata.offset_files import APPLIED_FILE, encode_offset
-from kcluster.errors import UsageError
+from kcluster.core.metadata import records as r
+from kcluster.core.metadata.metadata_log import MetadataLog
+from kcluster.core.metadata.offset_files import APPLIED_FILE, encode_offset, read_applied_offset
+from kcluster.core.turn import Turn
+from kcluster.errors import CorruptLogError, UsageError
 from kcluster.observe.files.verify import read_metadata
 from kcluster.processes.datadir.workdir import Workdir
+from tests.support.core.broker.stage import Stage
 from tests.support.core.controller.playbook import Playbook
 from tests.support.processes.stopped_clusters import own_directories, stopped_cluster
 
@@ -98,6 +102,25 @@ def test_a_refused_start_changes_nothing_and_names_the_ways_on(
     assert contents(directory) == before
     write_metadata(directory, "orders", "later")
     assert start() == []
+
+
+def test_one_broker_with_newer_metadata_is_enough_to_refuse_a_start(directory: Path) -> None:
+    older_offset = write_metadata(directory, "orders")
+    (directory / "broker-2").mkdir(exist_ok=True)
+    (directory / "broker-2" / APPLIED_FILE).write_bytes(encode_offset(older_offset))
+    with pytest.raises(UsageError) as refusal:
+        start()
+    assert "broker-1 has applied it" in refusal.value.why
+
+
+def test_the_metadata_log_is_not_loaded_without_the_last_change_that_a_broker_applied() -> None:
+    stage = Stage(1)
+    stage.dictate(r.FeatureChanged("a", 1))
+    applied_offset = read_applied_offset(stage[1].disk)
+    playbook = Playbook()
+    playbook.register(1)
+    with pytest.raises(CorruptLogError, match=r"ends at 2, .* but was committed to 3"):
+        MetadataLog(playbook.disk, leader_epoch=2).load(Turn(), applied_offset)
 
 
 def test_a_fresh_start_needs_no_metadata(directory: Path) -> None:

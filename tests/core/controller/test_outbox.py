@@ -1,0 +1,47 @@
+"""The controller sends no metadata that a power failure could still undo (INV-17)."""
+
+from __future__ import annotations
+
+from kcluster.basics.process_ids import SUPERVISOR
+from kcluster.core.metadata import records as r
+from kcluster.core.turn import OutgoingMessage
+from kcluster.wire.bus import monitoring
+from kcluster.wire.bus import servers as bus
+from tests.support.core.controller.playbook import Playbook
+
+
+def sent_between_two_syncs(kind: type) -> OutgoingMessage:
+    """Return the message of this kind that the controller sends when the registration of broker 2
+    is synced, and that of broker 3 is only written."""
+    playbook = Playbook()
+    playbook.register(1)
+    playbook.sent.clear()
+    playbook.holds_syncs = True
+    playbook.register(2)
+    playbook.receive(SUPERVISOR, monitoring.DescribeImage(request=1))
+    playbook.register(3)
+    assert playbook.sent == []
+    playbook.sync()
+    [send] = [send for send in playbook.sent if isinstance(send.message, kind)]
+    return send
+
+
+def registered_brokers(send: OutgoingMessage) -> list[int]:
+    records = r.decode_all(send.payload[0])
+    return [record.broker_id for record in records if isinstance(record, r.BrokerRegistered)]
+
+
+def test_a_registration_gets_only_synced_metadata() -> None:
+    send = sent_between_two_syncs(bus.Registered)
+    assert registered_brokers(send) == [1, 2]
+    assert send.message.metadata_offset == send.message.broker_epoch + 1
+
+
+def test_a_registered_broker_gets_only_synced_changes() -> None:
+    send = sent_between_two_syncs(bus.MetadataDelta)
+    assert registered_brokers(send) == [2]
+    assert send.message.end_offset == send.message.first_offset + 1
+
+
+def test_a_command_gets_only_synced_metadata() -> None:
+    assert registered_brokers(sent_between_two_syncs(monitoring.Image)) == [1, 2]
