@@ -106,6 +106,20 @@ def test_a_leader_removes_no_tombstone_while_a_follower_is_still_copying() -> No
     assert stage[1].log.compactions and not stage[1].log.removed_end
 
 
+def test_a_leader_keeps_a_tombstone_that_it_has_pushed_until_the_follower_has_it() -> None:
+    stage = with_follower_before_a_tombstone()
+    stage.wait(stage[1].core.state.lag_max_ms + 1)
+    start_killed(stage)
+    replicating.deliver_until(stage, bus.Push)
+    unreachable = stage.members.pop(2)
+    compact_leader(stage)
+    compact_leader(stage)
+    stage.members[2] = unreachable
+    stage.wait(1000)
+    assert stage[2].records()[-1] == stage[1].records()[-1]
+    assert resets(stage) == []
+
+
 def test_a_follower_starts_over_when_a_compaction_overtakes_its_stream() -> None:
     stage = with_follower_before_a_tombstone()
     compact_leader(stage)
@@ -184,6 +198,17 @@ def test_a_follower_that_truncates_into_its_compacted_part_copies_the_log_again(
     assert resets(stage, 1) == [bus.CopyCause.LOST_COMPACTED]
 
 
+def test_a_follower_copies_again_when_the_leader_has_other_records_in_the_compacted_part() -> None:
+    stage = with_compacted_leader()
+    stage.kill(1)
+    stage.change(leader=2, isr=[2], recovering=True)
+    start_killed(stage, 2)
+    write(stage, stage.killed[1].log.log_end_offset, leader=2)
+    start_killed(stage, 1)
+    stage.deliver()
+    assert stage[1].records() == stage[2].records()
+
+
 @pytest.mark.parametrize("leader", [2, 3])
 def test_half_a_copy_of_a_compacted_log_and_an_older_log_become_equal(leader: int) -> None:
     stage = with_compacted_leader()
@@ -199,6 +224,22 @@ def test_half_a_copy_of_a_compacted_log_and_an_older_log_become_equal(leader: in
     stage.deliver()
     assert stage[2].records() == stage[3].records()
     assert len(resets(stage, 2) + resets(stage, 3)) == 1
+
+
+def test_a_follower_as_long_as_half_a_copy_joins_the_isr_only_after_copying_it() -> None:
+    stage = with_compacted_leader()
+    stage[1].core.outgoing.credit_bytes = 1
+    start_killed(stage, 3)
+    replicating.deliver_until(stage, bus.Ack)
+    assert stage[3].log.log_end_offset == stage.killed[2].log.log_end_offset
+    stage.kill(1)
+    stage.change(leader=3, isr=[3], recovering=True)
+    start_killed(stage, 2)
+    replicating.deliver_until(stage, bus.Diverge)
+    assert not stage[3].heard(bus.AlterPartition)
+    stage.deliver()
+    assert stage[2].records() == stage[3].records()
+    assert stage[3].heard(bus.AlterPartition)
 
 
 def test_a_follower_keeps_its_compacted_log_when_the_election_has_lost_only_later_records() -> None:

@@ -300,6 +300,21 @@ def test_records_of_a_transaction_come_with_its_end_or_another_isolation_level(c
     assert reader.fetch(isolation_level=int(commits))[0][0] == b"a"
 
 
+def test_records_of_an_open_transaction_that_did_not_fit_come_with_a_later_response() -> None:
+    broker = single(transaction_partition_verification_enable="false")[1]
+    data = batch(b"c", attributes=TRANSACTIONAL, producer_id=1, producer_epoch=0, base_sequence=0)
+    request = produce(data=data)
+    request.transactional_id = "t"
+    broker.asks(request, 9)
+    broker.answers()
+    write(broker, 1, b"a")
+    write(broker, 1, b"b")
+    reader = Reader(broker)
+    assert reader.fetch({1: 0, 0: 0}, max_bytes=1) == {1: [b"a"], 0: []}
+    assert reader.fetch({1: 1}, max_bytes=1) == {1: [b"b"]}
+    assert reader.fetch({1: 2}, max_bytes=1) == {0: [b"c"]}
+
+
 # --- ACLs, quotas and faults ------------------------------------------------------------------
 
 

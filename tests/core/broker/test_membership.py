@@ -152,6 +152,19 @@ def test_a_controlled_stop_moves_leaders_first_and_leaves_a_marker() -> None:
     assert again.records() == [b"a"]
 
 
+def test_a_stopping_leader_takes_writes_until_its_leaderships_are_handed_over() -> None:
+    """REP-8."""
+    stage = Stage(2)
+    stage.create([1, 2])
+    member = stage[1]
+    member.hears(SUPERVISOR, bus.Stop(controlled=True))
+    not_yet = bus.HeartbeatReply(member.core.epoch, nonce=9, is_fenced=False, may_shut_down=False)
+    member.hears(COORDINATOR, not_yet)
+    member.asks(produce(b"a"), 9)
+    stage.deliver()
+    assert produced(member.answer()).base_offset == 0
+
+
 def test_a_clean_stop_waits_for_the_syncs_that_were_under_way_before_it() -> None:
     stage = Stage(1)
     stage.create([1], **{"flush.messages": "1"})

@@ -35,6 +35,7 @@ from tests.support.core.broker.groups_stage import (
     join,
     versions,
 )
+from tests.support.core.broker.replicating import deliver_until, intercept
 from tests.support.core.broker.request_faults import set_faults
 from tests.support.core.broker.stage import TOPIC_ID
 from tests.support.core.broker.transactions_stage import ID, Transactions, end, initialize
@@ -176,6 +177,17 @@ def test_a_stable_offset_is_not_there_while_a_transaction_may_replace_it(version
     assert processing.offset(version, is_stable=True) == UNSTABLE
     processing.ask(end(producer), 4)
     assert processing.offset(version, is_stable=True) == 5
+
+
+def test_a_request_for_all_stable_offsets_also_waits_for_a_transaction() -> None:
+    """TXN-12."""
+    processing = Processing()
+    processing.ask(commit(offset=3), 9)
+    processing.commits(processing.producer(), 5)
+    request = fetch(7)
+    request.topics = None
+    request.require_stable = True
+    assert processing.ask(request, 7).topics[0].partitions[0].error_code == UNSTABLE
 
 
 def test_an_offset_is_unstable_until_the_marker_is_committed() -> None:
@@ -441,3 +453,21 @@ def test_a_producer_tries_again_when_the_offsets_topic_is_not_created_in_time() 
     transactions.stage[1].asks(adding(producer), 4)
     transactions.stage.wait(CREATED_MS + 100)
     assert transactions.stage[1].answer().error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE
+
+
+def test_a_verification_from_before_the_marker_does_not_count_while_another_one_waits() -> None:
+    """TXN-6. Nobody would end the transaction of these offsets."""
+    processing = Processing(2)
+    stage = processing.stage
+    producer = processing.producer()
+    processing.ask(adding(producer), 4)
+    stage[2].asks(committing(producer, 5), 4, connection=50)
+    deliver_until(stage, bus.KafkaResponse)
+    [verification] = intercept(stage, bus.KafkaResponse, to=2)
+    processing.ask(end(producer, commits=False), 4)
+    stage[2].asks(committing(producer, 6), 4, connection=51)
+    stage[2].run(verification)
+    processing.settle()
+    errors = [response.topics[0].partitions[0].error_code for response in stage[2].answers()]
+    assert errors == [ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.TRANSACTION_ABORTABLE]
+    assert processing.offset(is_stable=True) == -1

@@ -132,6 +132,31 @@ def test_consumers_with_read_committed_read_up_to_an_open_transaction() -> None:
     assert (latest(stage, READ_COMMITTED, 1), latest(stage, 0, 1)) == (0, 0)
 
 
+@pytest.mark.parametrize("id", [1, 2], ids=["leader", "follower"])
+def test_no_fetch_passes_a_transaction_before_its_marker_is_committed(id: int) -> None:
+    """TXN-3. A leader serves the repeated fetches on the fast path."""
+    stage = pair()
+    stage[1].asks(produce(b"a", acks=0), 9)
+    write(stage, b"b", producer=7)
+    stage.wait(1000)
+    for _ in range(3):
+        assert [record.value for record in values_of(read(stage[id]).records)] == [b"a"]
+    stage[1].asks(marker(7), 2, connection=2)
+    stage.deliver(drop=lambda source, target, message: target == 1)
+    assert [record.value for record in values_of(read(stage[id]).records)] == [b"a"]
+
+
+def test_repeated_fetches_list_an_aborted_transaction_that_begins_after_their_offset() -> None:
+    """TXN-4."""
+    stage = pair()
+    stage[1].asks(produce(b"a", acks=0), 9)
+    write(stage, b"b", producer=7)
+    end(stage, 7, commits=False)
+    for _ in range(3):
+        [aborted] = read(stage[1]).aborted_transactions
+        assert (aborted.producer_id, aborted.first_offset) == (7, 1)
+
+
 def test_leader_and_follower_list_the_aborted_transactions() -> None:
     stage = pair()
     write(stage, b"a", producer=7)

@@ -24,6 +24,16 @@ def test_same_incarnation_registered_again_gets_the_same_epoch() -> None:
     assert second.broker_epoch == first.broker_epoch
 
 
+def test_after_a_silent_kill_a_registration_is_refused_until_the_session_has_ended() -> None:
+    """REP-6."""
+    playbook = Playbook(broker_session_timeout_ms="3000")
+    playbook.join(1, 2, 3)
+    playbook.live(2900, [2, 3])
+    only(playbook.register(1, 2, follows_silent_end=True), bus.RegisterRefused)
+    playbook.live(600, [2, 3])
+    only(playbook.register(1, 2, follows_silent_end=True), bus.Registered)
+
+
 def test_the_successor_of_a_silent_end_may_repeat_its_registration() -> None:
     """Unclean recovery waits for such a repetition, which has the ends of the broker's logs."""
     playbook = Playbook()

@@ -314,6 +314,17 @@ def test_blocks_of_producer_ids_never_overlap_also_across_restarts(playbook: Pla
     assert only(stale, bus.ProducerIdBlock).error == ErrorCode.STALE_BROKER_EPOCH
 
 
+def test_a_block_of_producer_ids_follows_one_that_is_not_committed_yet(playbook: Playbook) -> None:
+    """REP-7."""
+    playbook.holds_syncs = True
+    for id in (1, 2):
+        assert playbook.receive(id, bus.AllocateProducerIds(playbook.epochs[id], 1)) == []
+    playbook.holds_syncs = False
+    playbook.run()
+    sent = [send.message for send in playbook.sent]
+    assert [block.first for block in sent if isinstance(block, bus.ProducerIdBlock)] == [0, 1000]
+
+
 def test_control_connection_sees_the_committed_image(playbook: Playbook) -> None:
     (send,) = playbook.receive(-7, monitoring.DescribeImage(4), epoch=0)
     assert send.message == monitoring.Image(4, playbook.core.log.committed_offset)

@@ -242,6 +242,17 @@ def test_the_response_does_not_wait_for_a_broker_that_has_ended(playbook: Playbo
     only(playbook.sent[start:], bus.Forwarded)
 
 
+def test_the_response_does_not_wait_for_a_broker_whose_session_has_ended() -> None:
+    playbook = Playbook(broker_session_timeout_ms="3000")
+    playbook.join(1, 2, 3)
+    playbook.make_topic("t")
+    playbook.live(3500, [1, 2])
+    request = dt.DeleteTopicsRequest(topic_names=["t"])
+    playbook.receive(1, bus.Forward(next(NUMBERS), 20, 5, None, 1000), payload=[encode(request, 5)])
+    playbook.heartbeat(1)
+    only(playbook.heartbeat(2), bus.Forwarded)
+
+
 def test_a_malformed_request_is_refused(playbook: Playbook) -> None:
     start = len(playbook.sent)
     playbook.receive(1, bus.Forward(next(NUMBERS), 19, 7, None, 1000), payload=[b"\xff\xff"])

@@ -9,7 +9,7 @@ from kcluster.errors import ApiError
 from kcluster.wire.records.batches import TRANSACTIONAL, iter_batches
 from tests.support.core.log.bench import Bench
 from tests.support.core.log.compacting import compact, compacted_config, keyed, written
-from tests.support.core.log.transacting import end, read_committed
+from tests.support.core.log.transacting import end, read_committed, transactional
 
 PRODUCER = 7
 
@@ -52,6 +52,16 @@ def test_only_the_aborted_transactions_of_a_producer_lose_their_records() -> Non
     write_transaction(bench, b"after", sequence=2, is_commit=True)
     seal_and_compact(bench)
     assert committed_keys(bench) == [b"before", b"after"]
+
+
+def test_a_record_of_an_open_transaction_replaces_no_record() -> None:
+    bench = Bench(compacted_config())
+    written(bench, keyed((b"k", b"committed")))
+    bench.produce(transactional(PRODUCER))
+    seal_and_compact(bench)
+    end(bench, PRODUCER, is_commit=False)
+    seal_and_compact(bench)
+    assert [record.value for record in read_committed(bench.log, 0)] == [b"committed"]
 
 
 def test_an_aborted_record_of_a_forgotten_producer_replaces_no_record() -> None:

@@ -75,6 +75,40 @@ def test_a_follower_whose_empty_log_lies_outside_the_leaders_has_no_position_yet
     assert known_position(stage, 2) == UNKNOWN
 
 
+@pytest.mark.parametrize("has_empty_epoch", [False, True])
+def test_a_follower_replaces_a_record_where_the_leader_has_one_of_a_later_epoch(
+    has_empty_epoch: bool,
+) -> None:
+    """REP-2. Both logs have the same length, so only the epochs of their records differ."""
+    stage = replicated([1, 2])
+    stage[1].run(write(b"a"))
+    stage.deliver()
+    stage[1].run(write(b"lost"))
+    stage.change(leader=2)
+    stage[2].run(write(b"b"))
+    if has_empty_epoch:
+        stage.change(leader=1)
+    stage.wires.clear()
+    stage.change(leader=2)
+    stage.deliver()
+    assert stage[1].records() == [b"a", b"b"]
+
+
+def test_a_late_request_to_open_an_earlier_stream_does_not_delay_a_write() -> None:
+    """REP-3."""
+    stage = Stage(2)
+    stage.create([1, 2])
+    [first_open] = intercept(stage, bus.Open, to=1)
+    stage[1].run(first_open, write(b"a"))
+    stage.wires.clear()  # The follower misses this push, and opens a new stream at the next one.
+    stage[1].run(write(b"b"))
+    stage.deliver()
+    stage[1].run(first_open)
+    stage[1].asks(produce(b"c"), 9)
+    stage.deliver()
+    assert produced(stage[1].answer()).base_offset == 2
+
+
 def test_a_restarted_follower_replicates_before_the_leader_has_heard_of_the_restart() -> None:
     stage = replicated([1, 2])
     stream = stream_of(stage, 2) + 1
@@ -345,3 +379,16 @@ def test_a_closed_stream_returns_its_credit_to_the_other_partitions() -> None:
     stage[1].run(write(VALUE, partition=1))
     stage.deliver()
     assert stage[1].core.replicas[TopicPartition("orders", 1)].log.high_watermark == 1
+
+
+def test_a_follower_gets_no_record_that_the_leader_has_yet_to_store() -> None:
+    """REP-1. With `flush.messages=2`, the second record is stored only when it is synced."""
+    stage = replicated([1, 2], flush_messages="2")
+    stage[1].holds_syncs = True
+    stage[1].run(write(b"a"), write(b"b"))
+    stage.deliver()
+    assert stage[2].records() == [b"a"]
+    stage[1].holds_syncs = False
+    stage[1].run()
+    stage.deliver()
+    assert stage[2].records() == [b"a", b"b"]

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.process_ids import SUPERVISOR
 from kcluster.config import Settings
 from kcluster.core.broker import topic_creation
 from kcluster.core.broker.apis import metadata
@@ -9,6 +10,7 @@ from kcluster.core.broker.liveness_probes import ELECTION_MS
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import Turn
 from kcluster.errors import ErrorCode
+from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import decode, encode
 from kcluster.wire.messages.create_topics import (
     CreatableTopicResult,
@@ -132,6 +134,35 @@ def test_a_response_waits_for_the_successor_of_a_failed_leader() -> None:
     held.then(Turn())
     [response] = call.answers
     assert response.topics[0].partitions[1].leader_id == 3
+
+
+def test_a_late_notice_of_a_death_does_not_hide_the_restarted_leader() -> None:
+    """REP-6."""
+    stage = Stage(2)
+    stage.restart(2)
+    stage.create([2, 1])
+    stage[1].hears(SUPERVISOR, bus.Died(2, 1))
+    stage[1].asks(named("orders"), 9)
+    stage.deliver()
+    assert stage[1].answer().topics[0].partitions[0].leader_id == 2
+
+
+@pytest.mark.parametrize(("has_successor", "leader"), [(True, 1), (False, -1)])
+def test_the_wait_for_a_successor_ends_with_the_election_or_after_50_ms(
+    has_successor: bool, leader: int
+) -> None:
+    """REP-9."""
+    stage = Stage(2)
+    stage.create([2, 1])
+    stage.kill(2)
+    stage[1].asks(named("orders"), 9)
+    stage.wait(49)
+    assert stage[1].answers() == []
+    if has_successor:
+        stage.change(leader=1, isr=[1])
+    else:
+        stage.wait(1)
+    assert stage[1].answer().topics[0].partitions[0].leader_id == leader
 
 
 def test_a_response_waits_until_each_leader_replies_or_is_replaced() -> None:

@@ -15,7 +15,7 @@ from kcluster.wire.messages.fetch import FetchRequest
 from kcluster.wire.records.batches import TRANSACTIONAL
 from tests.support.core.broker.fast_path import check_agreement
 from tests.support.core.broker.markers import marker
-from tests.support.core.broker.stage import Stage, batch, fetch, produce
+from tests.support.core.broker.stage import Stage, batch, fetch, fetched, produce, values_of
 from tests.support.seeds import quick_first
 
 VERSIONS = [4, 5, 10, 11, 11, 12, 12, 13, 15, 16, 17, 18]
@@ -123,6 +123,18 @@ def test_the_short_way_and_the_general_one_agree(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     check_agreement(repeated_fetch, lambda: outcome(seed), 1, monkeypatch)
+
+
+@pytest.mark.parametrize("max_bytes", [0, 1])
+def test_first_and_repeated_fetches_return_a_batch_that_exceeds_their_limit(max_bytes: int) -> None:
+    """REP-11."""
+    stage = Stage()
+    stage.create([1])
+    stage[1].asks(produce(b"a", b"b", acks=0), 9)
+    for _ in range(3):
+        stage[1].asks(fetch(0, max_bytes=max_bytes), 12)
+        records = values_of(fetched(stage[1].answer()).records)
+        assert [record.value for record in records] == [b"a", b"b"]
 
 
 def test_requests_with_long_names_are_not_remembered() -> None:

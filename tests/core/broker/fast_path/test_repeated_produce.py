@@ -9,10 +9,12 @@ import pytest
 
 from kcluster.core.broker.fast_path import repeated_produce
 from kcluster.core.turn import Request
+from kcluster.errors import ErrorCode
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.produce import ProduceRequest
 from tests.support.core.broker.fast_path import check_agreement
-from tests.support.core.broker.stage import TOPIC_ID, Stage, batch, produce
+from tests.support.core.broker.replicating import replicated
+from tests.support.core.broker.stage import TOPIC_ID, Stage, batch, produce, produced
 from tests.support.seeds import quick_first
 
 
@@ -130,6 +132,38 @@ def test_a_new_leader_epoch_answers_waiting_requests_with_an_error() -> None:
         [part] = topic.partition_responses
         assert part.error_code == 6, "NOT_LEADER_OR_FOLLOWER"
         assert part.current_leader.leader_id == (2 if version >= 10 else -1)
+
+
+@pytest.mark.parametrize("connection", [2, 3], ids=["fast path", "general path"])
+def test_a_repeated_batch_is_acknowledged_only_when_the_original_is_committed(
+    connection: int,
+) -> None:
+    """REP-5. A response on the original's connection would wait for the original's anyway."""
+    stage = replicated([1, 2])
+    stage[1].asks(produce(b"first"), 9, connection=2)
+    stage.deliver()
+    stage[1].answers()
+    request = produce(data=batch(b"value", producer_id=7, producer_epoch=0, base_sequence=0))
+    stage[1].asks(request, 9, connection=1)
+    stage[1].asks(request, 9, connection=connection)
+    assert stage[1].answers() == []
+    stage.deliver()
+    assert [produced(response).base_offset for response in stage[1].answers()] == [1, 1]
+
+
+def test_with_too_few_replicas_a_waiting_write_times_out_and_a_new_one_is_refused() -> None:
+    """REP-12."""
+    stage = replicated([1, 2], min_insync_replicas="2")
+    stage[1].asks(produce(b"committed", timeout_ms=100), 9)
+    stage.deliver()
+    stage[1].answers()
+    stage[1].asks(produce(b"waiting", timeout_ms=100), 9)
+    stage.kill(2)
+    stage.change(isr=[1])
+    stage[1].asks(produce(b"new", timeout_ms=100), 9)
+    stage.wait(100)
+    errors = [produced(response).error_code for response in stage[1].answers()]
+    assert errors == [ErrorCode.REQUEST_TIMED_OUT, ErrorCode.NOT_ENOUGH_REPLICAS]
 
 
 def test_a_request_that_cannot_be_served_the_short_way_is_remembered_once() -> None:

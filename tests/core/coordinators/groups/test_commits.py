@@ -172,6 +172,17 @@ def test_no_offset_of_a_batch_is_shown_or_deleted_before_the_batch_is_committed(
     assert story.offsets() == {}
 
 
+def test_a_deletion_also_deletes_an_offset_that_is_not_committed_yet() -> None:
+    """REP-7."""
+    story = Story(replicates=False)
+    story >> Commit(offset=5) >> Delete([PLACE]) >> Commit(offset=6)
+    story >> Replicate(2) << Ok("") << Ok("")
+    assert story.offset() is None
+    story >> Delete([PLACE])
+    story >> Replicate() << Ok("") << Ok("")
+    assert story.offset() is None
+
+
 def test_a_commit_that_is_not_committed_in_time_may_still_be() -> None:
     story = Story(replicates=False)
     story >> Commit(offset=5)

@@ -46,6 +46,16 @@ def test_the_later_record_counts_whether_it_was_in_a_transaction_or_not(fails_ov
     assert story.offsets() == {PLACE: 6, OTHER: 7}
 
 
+def test_the_later_record_also_counts_if_it_is_not_committed_when_the_marker_comes() -> None:
+    """TXN-11."""
+    story = Story(replicates=False)
+    story >> Commit(offset=4) >> Commit(offset=5, producer=1)
+    story >> Replicate() << Ok("") << Ok("")
+    story >> Commit(offset=6) >> End(1)
+    story >> Replicate() << Ok("")
+    assert story.offset() == 6
+
+
 def test_two_transactions_may_hold_offsets_of_the_same_partition() -> None:
     """TXN-12."""
     story = Story()
@@ -95,6 +105,13 @@ def test_a_member_of_an_older_generation_commits_nothing() -> None:
         story >> refused << Refused("a", error)
     story >> End(1)
     assert story.offset() == 5
+
+
+def test_an_older_generation_is_also_refused_when_the_group_is_stable_again() -> None:
+    """TXN-13."""
+    story = stable("a", "b")
+    older = story.generations["a"] - 1
+    story >> Commit("a", 5, generation=older, producer=1) << Refused("a", OLD)
 
 
 @pytest.mark.parametrize("generation", [0, 3])

@@ -270,6 +270,16 @@ def test_the_number_of_unanswered_marker_requests_is_limited(
     assert len(coordinator.log.records) == 15
 
 
+def test_a_producer_cannot_take_its_id_back_while_its_successor_has_to_retry() -> None:
+    """TXN-5."""
+    coordinator = Coordinator(stored(State.ONGOING))
+    coordinator.initialize()
+    assert coordinator.commit() == [BUSY]
+    coordinator.answer_markers()
+    coordinator.commit()
+    assert coordinator.initialize(PRODUCER) == [ErrorCode.PRODUCER_FENCED]
+
+
 # --- the next coordinator -------------------------------------------------------------------------
 
 
