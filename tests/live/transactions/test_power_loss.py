@@ -127,7 +127,8 @@ def read_and_follow_the_steps(bootstrap, last_values):
             status = kcluster("status", *CLUSTER).stdout
             assert time.monotonic() < deadline, status
             for step in dict.fromkeys(re.findall(r"kcluster (transaction abort .*)", status)):
-                print(ok(*shlex.split(step)))
+                print(step)
+                ok(*shlex.split(step))
     return read
 
 
