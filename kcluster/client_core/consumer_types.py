@@ -22,7 +22,7 @@ class OffsetSpecType(enum.Enum):
     OFFSET = "offset"
     """This offset. It is an error if the log does not have it."""
     LAST = "last"
-    """This number of records before the end."""
+    """This number of offsets before the end."""
     TIME = "time"
     """The first record with this timestamp, in ms, or a later one."""
     NEAREST = "nearest"
@@ -33,7 +33,7 @@ class OffsetSpecType(enum.Enum):
 class OffsetSpec:
     """Where to begin reading a partition.
 
-    `value` is an offset for OFFSET and NEAREST, a number of records for LAST, and a time in ms
+    `value` is an offset for OFFSET and NEAREST, a number of offsets for LAST, and a time in ms
     since 1970 for TIME."""
 
     place: OffsetSpecType = OffsetSpecType.START

@@ -100,8 +100,9 @@ def consume(
     ),
     start: str | None = option(
         "--from POSITION",
-        "Where to start: start, end, an offset, -100 (the last 100 records of each"
-        " partition), @12:00, @2026-01-31T12:00, or @-5m. The default is end, and with --grep"
+        "Where to start: start, end, an offset, -100 (the last 100 offsets of each"
+        " partition, which hold fewer records after transactions or compaction), @12:00,"
+        " @2026-01-31T12:00, or @-5m. The default is end, and with --grep"
         " start. With -g, this applies only to partitions without a committed offset."
         " With --share, it is start or end, and applies only to a new group.",
     ),
@@ -131,7 +132,8 @@ def consume(
     template: str | None = option(
         "-f, --format TEXT",
         "Format of a record: %t topic, %p partition, %o offset, %k key, %s value,"
-        " %T timestamp in ms, %h headers, %d delivery count, \\n newline, \\t tab.",
+        " %T timestamp in ms, %h headers, %d delivery count, \\n newline, \\t tab."
+        " The format json is the same as -o jsonl.",
     ),
     isolation_level: Isolation | None = option(
         "--isolation-level",
@@ -176,6 +178,12 @@ def consume(
     """
     at = cluster_hint_options(cluster, bootstrap)
     command = f"kcluster consume {' '.join(topics)}{at}"
+    if template is not None and template.lower() in ("json", "jsonl"):
+        template = None
+        output_format = ConsumeFormat.JSONL
+    if template is not None and template.isalpha():
+        what = f"the format has no field such as %s, so each record is printed as {template!r}"
+        output.warning(f"{what}; --format json prints JSON lines")
     fields = None if template is None else parse_template(template)
     is_uncommitted = isolation_level is Isolation.READ_UNCOMMITTED
     _check_mask_options(mask, strict, (group, share, text, is_uncommitted or None))

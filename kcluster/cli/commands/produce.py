@@ -73,6 +73,11 @@ def produce(
     file: Path | None = option(
         "--file FILE", "Read the lines of this file instead of standard input, and skip empty ones."
     ),
+    whole: bool = flag(
+        "--whole",
+        "Write all of --file or standard input as one record, with its bytes unchanged. Use this"
+        " for a binary message, or for JSON that spans several lines.",
+    ),
     key: str | None = option("-k, --key KEY", "Key of every record."),
     key_delimiter: str | None = option(
         "-K, --key-delimiter TEXT",
@@ -157,6 +162,7 @@ def produce(
     \b
     kcluster produce orders hello -k greeting
     kcluster produce orders --file lines.txt --rate 100
+    kcluster produce orders --file lines.txt --whole
     kcluster consume orders --from start -e -o jsonl | kcluster produce copy -i jsonl
     kcluster produce orders --schema orders-value.avsc < orders.jsonl
     kcluster produce accounts -K : --transaction transfer
@@ -166,12 +172,15 @@ def produce(
         why = "the value is a single record, and each line of the file is one"
         hint = f"kcluster produce {topic} --file {shell_quote(str(file))}{at}"
         raise InvalidInput("a value and --file exclude each other", why, hint)
+    encoding = encodings.normalize_encoding(encoding)
+    if whole:
+        _check_whole_input(value, key_delimiter, input_format, encoding)
     checks_format = input_format is None
     input_format = input_format or InputFormat.LINES
     delimiter = _parse_delimiter(key_delimiter, key, input_format)
     headers = _parse_headers(header or [])
     reader = encodings.LineReader(
-        encodings.normalize_encoding(encoding),
+        encoding,
         is_json=input_format is InputFormat.JSONL or schema is not None,
         source=f"kcluster produce {topic}{at}",
     )
@@ -215,7 +224,7 @@ def produce(
         # Its background thread must not use the transport while that is closed.
         closing(Producer(transport, settings)._without_notes()) as producer,
     ):
-        key_hint = _key_hint(input_format, is_single=value is not None)
+        key_hint = _key_hint(input_format, is_single=whole or value is not None)
         session = ProduceSession(
             producer=producer, settings=settings, topic=topic, at=at, rate=rate, key_hint=key_hint
         )
@@ -223,9 +232,15 @@ def produce(
         producer._set_topic_created_callback(target.on_created)
         target.warn_if_name_is_a_partition()
         lines: Iterable[tuple[int, bytes]]
-        if value is None:
+        if whole:
+            lines = produce_input.read_whole(stream, session.read_chunk, is_json=schema is not None)
+        elif value is None:
             lines = produce_input.read_lines(
-                stream, reader, session.read_chunk, checks_format=checks_format
+                stream,
+                reader,
+                session.read_chunk,
+                checks_format=checks_format,
+                suggests_whole=checks_format and delimiter is None,
             )
         else:
             lines = [(1, os.fsencode(value))]
@@ -243,6 +258,22 @@ def produce(
                         _warn_if_subject_exists(topic, cluster, bootstrap, registry)
                     session.send(record, key_bytes, headers, partition)
                     target.check_sent_record(record)
+
+
+def _check_whole_input(
+    value: str | None, key_delimiter: str | None, input_format: InputFormat | None, encoding: str
+) -> None:
+    """Raise InvalidInput for an argument that would have no effect beside --whole."""
+    is_given = {
+        "a value": value is not None,
+        "-K": key_delimiter is not None,
+        "-i": input_format is not None,
+        "--encoding": encoding not in (encodings.AUTO, encodings.BINARY),
+    }
+    for name, conflicts in is_given.items():
+        if conflicts:
+            why = "--whole writes all of --file or standard input unchanged, as one value"
+            raise InvalidInput(f"{name} and --whole exclude each other", why)
 
 
 def _key_hint(input_format: InputFormat, *, is_single: bool) -> str:

@@ -71,6 +71,8 @@ class ConsumeSession:
         self._due = time.monotonic()
         """When the next record may be printed, with `rate`."""
         self._count = 0
+        self._counts_last_offsets = self.position.place is OffsetSpecType.LAST and self.grep is None
+        """Whether the records of --from -N have yet to be compared with its offsets."""
         self.pipe = OutputPipe()
         self._missing: set[str] = set()
         """Topics that did not exist when the command began."""
@@ -141,9 +143,21 @@ class ConsumeSession:
                 self.pipe.check(consumer, after_write=True)
         if self.grep is not None:
             self.grep.record_poll(len(records), sum(deleted.values()))
+        if self._counts_last_offsets and consumer.assignment and consumer.is_at_end:
+            self._counts_last_offsets = False
+            self._note_offsets_without_records(consumer)
         if not records and self.is_idle_note_due:
             self._print_idle_note_at_end(consumer)
         return [] if self.pipe.is_closed else records
+
+    def _note_offsets_without_records(self, consumer: Consumer) -> None:
+        offsets = sum(read.next_offset - read.begin_offset for read in consumer.progress().values())
+        if self._count < offsets:
+            output.note(
+                f"{pluralize(offsets, 'offset')} held {pluralize(self._count, 'record')}:"
+                f" --from -{self.position.value} also counts the offsets of transaction markers,"
+                " aborted records and records that compaction has removed"
+            )
 
     def _print_idle_note_at_end(self, consumer: Consumer) -> None:
         if consumer.is_at_end and consumer.assignment and not self.exits_at_end:

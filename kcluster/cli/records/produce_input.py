@@ -1,4 +1,4 @@
-"""Reads the lines of `kcluster produce`, and warns if they seem to have another format."""
+"""Reads the input of `kcluster produce`, and warns if it seems to have another format."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ from kcluster.basics.command_hints import shell_quote
 from kcluster.cli.framework import output
 from kcluster.errors import InvalidInput
 from kcluster.observe.files import record_checks
-from kcluster.observe.files.encodings import LineReader
+from kcluster.observe.files.encodings import LINE_BYTES_MAX, LineReader, decode_file, is_binary
+
+USE_WHOLE = "--whole writes all of it unchanged as one record"
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,15 +44,33 @@ def open_input(path: Path | None) -> Iterator[InputStream]:
         yield InputStream(str(path), file, skips_empty_lines=True)
 
 
+def read_whole(
+    stream: InputStream, read_chunk: Callable[[int], bytes], *, is_json: bool
+) -> Iterator[tuple[int, bytes]]:
+    """Yield all of the input as line 1. Only JSON for a schema is converted to UTF-8."""
+    content = bytearray()
+    while stream.file is not None and (chunk := read_chunk(stream.file.fileno())):
+        content += chunk
+        if len(content) > LINE_BYTES_MAX:
+            what = f"{stream.name} has more than {LINE_BYTES_MAX >> 20} MiB"
+            raise InvalidInput(what, "a record cannot be that large")
+    value = bytes(content)
+    if is_json:
+        value = decode_file(value, stream.name).encode()
+    yield 1, value
+
+
 def read_lines(
     stream: InputStream,
     reader: LineReader,
     read_chunk: Callable[[int], bytes],
     *,
     checks_format: bool,
+    suggests_whole: bool = False,
 ) -> Iterator[tuple[int, bytes]]:
     """Yield each line with its number, as soon as it arrives. With `checks_format`, the first lines
-    that arrive together are judged by `warn_of_format`."""
+    that arrive together are judged by `warn_of_format`. With `suggests_whole`, the first binary
+    line gets a warning, and an error about the encoding names --whole."""
     number = 0
     is_last = False
     while not is_last:
@@ -62,19 +82,27 @@ def read_lines(
             if filled:
                 checks_format = False
                 warn_of_format(stream.name, filled)
+        if suggests_whole and is_binary(b"\n".join(lines)):
+            suggests_whole = False
+            what = f"{stream.name} is binary, but it is split into records at each newline byte"
+            output.warning(f"{what}; {USE_WHOLE}, and -i lines turns off this warning")
         for line in lines:
             number += 1
             if not stream.skips_empty_lines or line.strip():
                 yield number, line
         if reader.problem is not None:
-            raise reader.problem
+            problem = reader.problem
+            # Only the error for a line that is too long has no hint, and --whole would not help.
+            if suggests_whole and problem.hint:
+                raise problem.reworded(why=f"{problem.why}; if the input is binary, {USE_WHOLE}")
+            raise problem
 
 
 def warn_of_format(source: str, lines: Sequence[bytes]) -> None:
     """Print a warning if these lines, which become values, seem to have another format."""
     if record_checks.is_json_document(lines):
         what = f"{source} is a JSON document, but each of its lines becomes a record"
-        output.warning(f"{what}; {record_checks.ONE_RECORD_A_LINE}")
+        output.warning(f"{what}; {USE_WHOLE}; or {record_checks.ONE_RECORD_A_LINE}")
     elif record_checks.are_envelopes(lines):
         _warn_of_envelopes(source)
     elif warning := record_checks.other_format_warning(source, lines[0]):
@@ -89,7 +117,10 @@ def warn_of_value(value: str) -> None:
         output.warning("the value of the record is -; without a value, the standard input is read")
     elif os.path.isfile(name):  # noqa: PTH113 - Path.is_file raises an error for a long value
         what = f"{name} is a file, but the value of the record is its name"
-        output.warning(f"{what}; --file {shell_quote(name)} writes its lines")
+        fix = (
+            f"--file {shell_quote(name)} writes its lines, or with --whole all of it as one record"
+        )
+        output.warning(f"{what}; {fix}")
     elif record_checks.are_envelopes([os.fsencode(value)]):
         _warn_of_envelopes("the input")
 

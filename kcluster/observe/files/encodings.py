@@ -96,6 +96,15 @@ _JSON_ZEROS: Final = {
 }
 
 
+def is_binary(content: bytes) -> bool:
+    """Whether the content is not UTF-8, or has control characters that text does not contain."""
+    try:
+        content.decode()
+    except UnicodeDecodeError:
+        return True
+    return _CONTROL.search(content) is not None
+
+
 def compression_error(content: bytes, command: str = "") -> UsageError | None:
     """Return an error if the content begins like a compressed file or an archive. `command` can
     read it from a pipe."""

@@ -77,10 +77,11 @@ def test_produce(shell: Shell) -> None:
     shell.example("kcluster produce orders hello -k greeting", "written to orders-")
     shell.write("lines.txt", "tea\nmilk\n")
     shell.example("kcluster produce orders --file lines.txt --rate 100", "2 records written")
+    shell.example("kcluster produce orders --file lines.txt --whole", "written to orders-")
     for _ in ("creates the topic", "finds the topic"):
         shell.example(
             "kcluster consume orders --from start -e -o jsonl | kcluster produce copy -i jsonl",
-            "33 records written to copy",
+            "34 records written to copy",
         )
     shell.run("kcluster consume copy -p 2 --from start -e", "Ada")
 

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import gzip
 import json
 import shlex
 import subprocess
 import time
 from pathlib import Path
+from random import Random
 
 import pytest
 
 from kcluster.client import Admin, Producer
+from kcluster.observe.files.encodings import MARKS
 from tests.support.commands import kcluster, program
 from tests.support.live.clusters import LiveCluster
 
@@ -179,3 +182,61 @@ def test_a_topic_that_existed_gets_no_partitions(cluster: LiveCluster, topic: st
     assert result.returncode != 0
     with Admin(cluster.bootstrap) as admin:
         assert len(admin.topics([topic])[0].partitions) == 1
+
+
+def test_any_bytes_of_a_whole_file_come_back_unchanged(topic: str, tmp_path: Path) -> None:
+    random = Random(1)
+    starts = [b"\n", b" ", gzip.compress(b"a", mtime=0), *(mark for mark, _ in MARKS)]
+    ends = [b"", b"\n", b"\r\n", b"\r", b"\x1a"]
+    contents = [b"", b"\n", b'{\r\n  "a": 1\r\n}\r\n', random.randbytes(600_000)]
+    contents += [
+        start + random.randbytes(random.randrange(500)) + random.choice(ends) for start in starts
+    ]
+    file = tmp_path / "order.bin"
+    for number, content in enumerate(contents):
+        file.write_bytes(content)
+        source = ["--file", str(file)] if number % 2 else []
+        command = [*program(), "produce", topic, "-c", "live", "-p", "0", "--whole", *source]
+        result = subprocess.run(
+            command, input=b"" if source else content, capture_output=True, check=True
+        )
+        assert b"warning" not in result.stderr
+    command = [*program(), "consume", topic, "-c", "live", "--from", "start", "-e", "-f", "%S %s"]
+    assert subprocess.check_output(command) == b"".join(b"%d %s" % (len(c), c) for c in contents)
+
+
+def test_only_binary_input_is_told_of_the_option_for_one_record(topic: str) -> None:
+    message = "\n\x08order-17\x12\x04book"
+    [warning] = warnings(produce(topic, lines=message))
+    assert "--whole" in warning
+    assert not warnings(produce(topic, "-i", "lines", lines=message))
+    assert not warnings(produce(topic, "-K", "\\x1f", lines="key\x1fvalue\n"))
+    assert not warnings(produce(topic, lines="\x1b[1mcafé\tau lait\r\n\x1a"))
+
+
+@pytest.mark.parametrize("words", ["tea", "-K :", "-i jsonl", "--encoding latin-1"])
+def test_an_argument_without_effect_on_a_whole_file_is_refused(topic: str, words: str) -> None:
+    result = produce(topic, "--whole", *words.split())
+    assert result.returncode == 2
+    assert "--whole exclude each other" in result.stderr
+
+
+def test_the_format_json_prints_json_lines(orders: str) -> None:
+    lines = consume(orders, "--from", "start", "--format", "JSON").stdout.splitlines()
+    assert sorted(json.loads(line)["value"] for line in lines) == ["0", "1", "2"]
+    assert warnings(consume(orders, "--from", "start", "--format", "csv"))
+
+
+def test_a_marker_among_the_last_offsets_is_named(orders: str, topic: str) -> None:
+    assert consume(orders, "--from", "-5").stderr == ""
+    produce(topic, "-p", "0", "--transaction", topic, lines="a\nb\n")
+    # A consumer with read_committed gets a record only when the marker is written.
+    committed = ("--isolation-level", "read_committed")
+    kcluster("consume", topic, "-c", "live", "--from", "start", "-n", "1", *committed)
+    for last, values, note in (
+        ("-1", "", "1 offset held 0 records"),
+        ("-2", "b\n", "2 offsets held 1 record"),
+    ):
+        result = consume(topic, "--from", last)
+        assert result.stdout == values
+        assert note in result.stderr
