@@ -50,6 +50,15 @@ class ProjectCluster(NamedTuple):
     name: str
     file: Path
 
+    def refusal(self, default: str) -> UsageError:
+        """Return the error for a command that would delete in the cluster `default` instead."""
+        return UsageError(
+            f"cluster {default} is only the default; nothing was deleted",
+            f"{self.file} names cluster {self.name}, but this command does not use that name",
+            f"run the command in {self.file.parent} with -c {self.name},"
+            f" or add -c {default} to delete anyway",
+        )
+
 
 class CommandLine(NamedTuple):
     """What a command knows about the cluster that it is about to delete."""
@@ -153,12 +162,7 @@ def _require_no_fallback(directory: Path, command: CommandLine) -> None:
     if missed is None or missed.name == cluster or command.confirm:
         return
     if not is_free_for_new_cluster(directory):
-        raise UsageError(
-            f"cluster {cluster} is only the default; nothing was deleted",
-            f"{missed.file} names cluster {missed.name}, but this command does not use that name",
-            f"run the command in {missed.file.parent} with -c {missed.name},"
-            f" or add -c {cluster} to delete anyway",
-        )
+        raise missed.refusal(cluster)
 
 
 def _require_own_project(directory: Path, command: CommandLine) -> None:

@@ -17,6 +17,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, option
 from kcluster.cli.framework.printer import Table, display
+from kcluster.cli.framework.traits import traits
 from kcluster.cli.reports import wait_reasons
 from kcluster.errors import InvalidInput, TimedOut
 
@@ -27,6 +28,7 @@ NO_TOPICS = "no topics; create one with kcluster topic create NAME"
 
 
 @app.command()
+@traits(deletes_records=True)
 def cleanup(
     names: list[str] | None = argument(
         "[NAME]...", "Names of topics; without any, all topics.", default=None

@@ -20,6 +20,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, option
 from kcluster.cli.framework.printer import Table, display
+from kcluster.cli.framework.traits import traits
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.errors import TimedOut
 
@@ -37,6 +38,7 @@ So you need not wait until records, offsets or transactions expire.
 
 
 @app.command()
+@traits(deletes_records=True)
 def advance(
     by: str = argument("TIME", "How far, such as 15m, 7d or 1w."),
     cluster: ClusterName = DEFAULT_CLUSTER,

@@ -448,6 +448,7 @@ def config(
 @traits(
     only_reads_with="dry_run",
     deletes=True,
+    deletes_records=True,
     needs_one_of=("to", "shift"),
     example="--to earliest --dry-run",
     question=lambda name, **_: f"replace the offsets of group {name}",
@@ -552,7 +553,9 @@ def _parse_topic_options(
 
 @app.command()
 @traits(
-    deletes=True, question=lambda names, **_: f"delete group {', '.join(names)} and all offsets"
+    deletes=True,
+    deletes_records=True,
+    question=lambda names, **_: f"delete group {', '.join(names)} and all offsets",
 )
 def delete(
     names: Names,

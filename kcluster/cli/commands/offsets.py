@@ -132,7 +132,9 @@ def _convert_offset_errors(topic: str) -> Iterator[None]:
 
 @app.command()
 @traits(
-    deletes=True, question=lambda name, before, **_: f"delete the records of {name} before {before}"
+    deletes=True,
+    deletes_records=True,
+    question=lambda name, before, **_: f"delete the records of {name} before {before}",
 )
 def trim(
     name: Name,

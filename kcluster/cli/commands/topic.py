@@ -378,7 +378,9 @@ def _topic_hint(name: str, hint_options: str, error: ApiError) -> str:
 
 @app.command()
 @traits(
-    deletes=True, question=lambda names, **_: f"delete topic {', '.join(names)} and all records"
+    deletes=True,
+    deletes_records=True,
+    question=lambda names, **_: f"delete topic {', '.join(names)} and all records",
 )
 def delete(
     names: list[str] = argument("NAME...", "Names of the topics to delete."),

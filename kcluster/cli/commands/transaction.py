@@ -342,7 +342,7 @@ def _unknown_id_error(admin: Admin, id: str, hint_options: str) -> UsageError:
 
 
 @app.command()
-@traits(deletes=True)
+@traits(deletes=True, deletes_records=True)
 def abort(
     name: str = argument(
         "NAME|TOPIC-PARTITION", "A transactional id, or with --offset a partition like orders-0."

@@ -13,6 +13,7 @@ option_defaults        takes option values from config files and environment var
 
 Choosing and using a cluster:
 option_precedence      chooses the cluster when several places name one
+cluster_guard          warns or refuses if the user has probably meant another cluster
 connection_options     says how a command connects and authenticates to brokers
 registry_options       says how a command authenticates to a schema registry
 read_only_guard        refuses, announces or confirms a change of a cluster with a saved name

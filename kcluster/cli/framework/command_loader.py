@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import importlib
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import cache, partial
 from typing import Any
 
@@ -16,6 +17,7 @@ import typer
 from kcluster.basics.command_hints import COMMANDS
 from kcluster.cli.framework import (
     about,
+    cluster_guard,
     connection_options,
     option_precedence,
     parameters,
@@ -32,7 +34,7 @@ def load_commands(name: str = "") -> Any:
 
     All commands also have the option --quiet, and commands that take addresses have the
     `connection_options`. Before a command runs, `option_precedence` chooses its cluster, and
-    `read_only_guard` may refuse it.
+    `cluster_guard` or `read_only_guard` may refuse it.
     """
     app = typer.Typer(
         name="kcluster",
@@ -50,7 +52,7 @@ def load_commands(name: str = "") -> Any:
     parameters.set_help_text(root, about.help_text)
     for path, command in parameters.commands_in(root):
         parameters.ignore_config_values(command, partial(option_precedence.overridden_params, path))
-        parameters.before_invoke(command, partial(_run_pre_command_checks, path))
+        parameters.around_invoke(command, partial(_guard_command, path))
     return root
 
 
@@ -73,9 +75,12 @@ def _added_options(command: Any) -> Iterator[Callable[..., None]]:
     yield _declare_common_options
 
 
-def _run_pre_command_checks(command: str, context: Any) -> None:
+@contextmanager
+def _guard_command(command: str, context: Any) -> Iterator[None]:
     option_precedence.note_ignored_settings(context)
-    read_only_guard.check_change_allowed(command, context)
+    with cluster_guard.guard_cluster(command, context):
+        read_only_guard.check_change_allowed(command, context)
+        yield
 
 
 def _declare_common_options(

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import typer
 
 from kcluster.basics import command_hints
-from kcluster.cli.framework.parameters import flag, option
+from kcluster.cli.framework.parameters import flag, option, value_source
 from kcluster.errors import InvalidInput, UsageError
 
 if TYPE_CHECKING:
@@ -46,6 +46,12 @@ def bootstrap_from_file(file: str) -> str:
     from kcluster.client.security import properties
 
     return _read_properties(file).get(properties.BOOTSTRAP, "")
+
+
+def has_address_in_file(context: Any) -> bool:
+    """Whether the command has a --client-config with `bootstrap.servers`. May raise UsageError."""
+    has_file = value_source(context, "client_config") != "DEFAULT" and "client_config" in _given
+    return has_file and bool(bootstrap_from_file(_given["client_config"]))
 
 
 def resolve_bootstrap(context: typer.Context, bootstrap: str | None) -> str | None:

@@ -131,7 +131,7 @@ def note_ignored_settings(context: Any) -> None:
     reads_file = "like_kafka" in context.params or value_source(context, "cluster") == "DEFAULT"
     # A reset names the files that it applies, and the parent's may be one of them.
     has_own_file = context.info_name == "up" and context.params["file"]
-    has_other = target or has_own_file or context.info_name == "reset"
+    has_other = target or has_own_file or context.command_path == "kcluster reset"
     if reads_file and not has_other:
         note = command_hints.unused_project_file_note()
         if note:

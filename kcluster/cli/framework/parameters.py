@@ -23,6 +23,7 @@ import functools
 import inspect
 import typing
 from collections.abc import Callable, Container, Iterable, Iterator
+from contextlib import AbstractContextManager
 from pathlib import Path
 from types import EllipsisType, UnionType
 from typing import Annotated, Any, Final, NamedTuple, TypeVar
@@ -209,13 +210,13 @@ def ignore_config_values(
         param.consume_value = functools.partial(value_unless_ignored, param)
 
 
-def before_invoke(command: Any, hook: Callable[[Any], None]) -> None:
-    """Call `hook` with the context when all values are read, before the command runs."""
+def around_invoke(command: Any, hook: Callable[[Any], AbstractContextManager[None]]) -> None:
+    """When all values are read, run the command inside of `with hook(context)`."""
     run = command.invoke
 
     def invoke_with_hook(context: Any) -> Any:
-        hook(context)
-        return run(context)
+        with hook(context):
+            return run(context)
 
     command.invoke = invoke_with_hook
 

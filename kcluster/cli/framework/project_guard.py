@@ -62,7 +62,7 @@ def describe_command_line(context: Any, cluster: str, directory: Path) -> Comman
         cluster=cluster,
         is_typed=value_source(context, "cluster") == TYPED,
         project_cluster=_cluster_in_project_file(context),
-        missed_cluster=_missed_cluster(context),
+        missed_cluster=missed_cluster(context),
         other_projects=other_projects,
         confirm=context.params.get("confirm"),
         ask=output.ask_yes_no,
@@ -93,7 +93,7 @@ def _cluster_in_project_file(context: Any) -> str | None:
     return option_defaults.values_in_file(file, command).get(option_defaults.CLUSTER)
 
 
-def _missed_cluster(context: Any) -> ProjectCluster | None:
+def missed_cluster(context: Any) -> ProjectCluster | None:
     """Return the cluster that the nearest project's file names, unless an option or a variable has
     chosen the cluster of the command. The user's config file only gives another default."""
     from kcluster.supervisor_client.deletion import ProjectCluster

@@ -9,13 +9,12 @@ until somebody has decided that it only reads. `client/read_only.py` checks each
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
 from typing import Any, Final
 
 from kcluster.basics import command_hints
 from kcluster.cli.framework import output
 from kcluster.cli.framework.parameters import TYPED, flag, value_source
-from kcluster.cli.framework.traits import CommandTraits, traits_of
+from kcluster.cli.framework.traits import traits_of
 from kcluster.errors import UsageError
 
 ORIGINS: Final = {"ENVIRONMENT": "a variable", "DEFAULT_MAP": "a config file"}
@@ -27,13 +26,6 @@ def declare_yes_option(
     """Declare the option --yes, which skips the confirmation of commands that delete something."""
 
 
-def _only_reads(traits: CommandTraits, values: Mapping[str, Any]) -> bool:
-    """Whether a command is known to change nothing with these values of its parameters."""
-    if traits.changes_only_with:
-        return all(values[name] in (None, False, (), []) for name in traits.changes_only_with)
-    return traits.only_reads or bool(values.get(traits.only_reads_with))
-
-
 def check_change_allowed(command: str, context: Any) -> None:
     """Raise UsageError if `command` would change a cluster through a read-only name, or if the user
     does not confirm it."""
@@ -41,7 +33,7 @@ def check_change_allowed(command: str, context: Any) -> None:
     traits = traits_of(context.command)
     params = ("cluster",) if traits.cluster_params is None else traits.cluster_params
     names = [values[param] for param in params if values.get(param)]
-    if not names or _only_reads(traits, values):
+    if not names or traits.only_reads_for(values):
         return
     from kcluster.supervisor_client.saved_clusters import read_saved_cluster, require_writable
 

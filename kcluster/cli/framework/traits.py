@@ -9,14 +9,14 @@ What has to be known before the command's module is imported is in `command_hint
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple, TypeVar
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 
 
 class CommandTraits(NamedTuple):
-    """The properties of a command that the read-only guard and the suggestions use.
+    """The properties of a command that the guards and the suggestions use.
 
     A command that declares nothing counts as a change, so a read-only name refuses it.
     """
@@ -34,6 +34,9 @@ class CommandTraits(NamedTuple):
     deletes: bool = False
     """Whether the command deletes or replaces something that cannot be restored. Such a command is
     never suggested for a misspelling."""
+    deletes_records: bool = False
+    """Whether the command deletes records or committed offsets without a `DeletionPermit`, so that
+    `cluster_guard` has to protect the default cluster from it."""
     question: Callable[..., str] | None = None
     """Makes the question that the user has to confirm for a cluster with a saved name. It gets the
     command's parameters as keyword arguments. A command with a question has the option --yes."""
@@ -41,6 +44,12 @@ class CommandTraits(NamedTuple):
     """If not empty, a command line is only suggested if it sets one of these parameters."""
     example: str = ""
     """The arguments that a suggestion adds if the typed arguments are not enough."""
+
+    def only_reads_for(self, values: Mapping[str, Any]) -> bool:
+        """Whether the command is known to change nothing with these values of its parameters."""
+        if self.changes_only_with:
+            return all(values[name] in (None, False, (), []) for name in self.changes_only_with)
+        return self.only_reads or bool(values.get(self.only_reads_with))
 
 
 def traits(**fields: Any) -> Callable[[Function], Function]:
