@@ -29,7 +29,7 @@ def consume(task: tuple[str, list[str]], _: object, interrupts: Interrupts) -> N
         signal.signal(signal.SIGTERM, signal.SIG_DFL)  # until the command has joined the group
         threading.Thread(target=_exit_when_stopped, args=(stopped,), daemon=True).start()
         # With --debug, the command raises its errors, except for those of the parser.
-        if run(["consume", *arguments, "--debug"]) == EXIT_USAGE:
+        if run(["--debug", "consume", *arguments]) == EXIT_USAGE:
             raise InvalidInput(f"kcluster consume does not accept {shlex.join(arguments)}")
 
 

@@ -20,6 +20,7 @@ TYPE_CHECKING = False  # not imported from `typing`, which would delay the start
 if TYPE_CHECKING:
     from typing import Any
 
+    from kcluster.cli.framework.line_parts import Part
     from kcluster.errors import UsageError
 
 
@@ -57,10 +58,8 @@ def run(arguments: list[str], root_cache: dict[str, Any] | None = None) -> int:
         return completion_candidates.print_candidates(arguments[1:])
     if arguments == ["--version"]:
         arguments = ["version"]
-    command = _command_name(arguments)
-    arguments, program = _split_off_program(command, arguments)
-    is_help = not {"-h", "--help"}.isdisjoint(arguments)
-    if command == "up" and not is_help:
+    # This guess only saves time: if it is wrong, `up` starts the supervisor later.
+    if _command_name(arguments) == "up" and {"-h", "--help"}.isdisjoint(arguments):
         from kcluster.cli.framework import supervisor_prestart
 
         supervisor_prestart.launch_supervisor()
@@ -73,28 +72,19 @@ def run(arguments: list[str], root_cache: dict[str, Any] | None = None) -> int:
     from kcluster.errors import EXIT_INTERRUPTED, InvalidInput, KclusterError
 
     script = _kafka_script(arguments)
-    is_debug = script is None and "--debug" in arguments
-    if script is None:
-        arguments = command_hints.resolve_aliases([word for word in arguments if word != "--debug"])
-        command = _command_name(arguments)
-        command_hints.remember_command_line(arguments)
-    else:
-        command_hints.remember_command_line([])
-    if arguments[:2] == ["chaos", "run"] and not is_help:
-        from kcluster.tools.chaos.reports import last_verdict
-
-        last_verdict.discard_report(None)  # The options may be refused before the command runs.
+    is_debug = arguments[:1] == ["--debug"]  # `_run_command` moves the option to the front.
+    while arguments[:1] == ["--debug"]:
+        arguments = arguments[1:]
+    arguments = command_hints.resolve_aliases(arguments)
+    command = _command_name(arguments)
+    command_hints.remember_command_line([])
+    roots = {} if root_cache is None else root_cache
     try:
-        if script is not None:
-            code = _run_script(script, arguments[1:])
+        if script is None:
+            result = _run_command(command, arguments, roots)
         else:
-            roots = {} if root_cache is None else root_cache
-            result = _run_command(command, arguments, program, roots)
-            if isinstance(result, list):
-                return run(["--debug", *result] if is_debug else result, roots)
-            code = result
+            result = _run_script(script, arguments[1:])
         sys.stdout.flush()
-        return code
     except KclusterError as refused:
         if is_debug:
             raise
@@ -126,6 +116,9 @@ def run(arguments: list[str], root_cache: dict[str, Any] | None = None) -> int:
         return 1
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED
+    if isinstance(result, list):
+        return run(["--debug", *result] if is_debug else result, roots)
+    return result
 
 
 def _kafka_script(arguments: list[str]) -> str | None:
@@ -168,23 +161,20 @@ def _command_name(arguments: list[str]) -> str:
     return next((word for word in arguments if not word.startswith("-")), "")
 
 
-def _split_off_program(command: str, arguments: list[str]) -> tuple[list[str], list[str]]:
-    """Split `kcluster run -n 1 -- pytest --debug` into the words of kcluster and the words of the
-    program, which begin with `--`. Without `--`, the program may begin with the second word after
-    `run`. For other commands, the second list is empty."""
-    place = len(arguments)
-    if command in ("run", "test-app"):
-        place = arguments.index("--" if "--" in arguments else command)
-        if arguments[place] == command:
-            place += 2
-    return arguments[:place], arguments[place:]
+def _with_debug_first(parts: list[Part]) -> list[str] | None:
+    """Return the line with the option --debug at its front, or None if it has no such option."""
+    from kcluster.cli.framework.line_parts import words_of
+
+    # No command declares --debug. After another unknown option, the word may be a value.
+    unknown = next((part for part in parts if part.is_unknown), None)
+    if unknown is None or unknown.words != ["--debug"]:
+        return None
+    return ["--debug", *words_of([part for part in parts if part is not unknown])]
 
 
-def _run_command(
-    command: str, arguments: list[str], program: list[str], root_cache: dict[str, Any]
-) -> int | list[str]:
-    """Run one of kcluster's own commands, and return its exit code. If the command line has the
-    exact spelling of another tool, run nothing, and return the line in kcluster's spelling."""
+def _run_command(command: str, arguments: list[str], root_cache: dict[str, Any]) -> int | list[str]:
+    """Run one of kcluster's own commands, and return its exit code. If the command line has --debug
+    or the exact spelling of another tool, run nothing, and return the line to run instead."""
     from kcluster.cli.framework import about
 
     if arguments in (["-h"], ["--help"]):
@@ -198,8 +188,8 @@ def _run_command(
 
     import typer
 
-    from kcluster.basics.command_hints import COMMANDS
-    from kcluster.cli.framework import command_loader
+    from kcluster.basics.command_hints import COMMANDS, remember_command_line
+    from kcluster.cli.framework import command_loader, line_parts
     from kcluster.cli.framework.parameters import ClickException
     from kcluster.errors import EXIT_INTERRUPTED, EXIT_USAGE
 
@@ -210,19 +200,32 @@ def _run_command(
     if not gc.isenabled():  # only for the first command of `up --attached`
         gc.freeze()
         gc.enable()
+    parts = line_parts.split_line(root, arguments)
+    if line := _with_debug_first(parts):
+        return line
+    remember_command_line(line_parts.searchable_words(parts))
+    flags = line_parts.flags_of(parts)
+    is_help = not line_parts.HELP_FLAGS.isdisjoint(flags)
+    if arguments[:2] == ["chaos", "run"] and not is_help:
+        from kcluster.tools.chaos.reports import last_verdict
+
+        last_verdict.discard_report(None)  # The options may be refused before the command runs.
     try:
-        words = [*arguments, *program]
-        defaults = _config_defaults(root, command, arguments)
-        result = root(args=words, prog_name="kcluster", standalone_mode=False, default_map=defaults)
+        # The help needs no values, and would list an environment variable for each option.
+        defaults = None if is_help else _config_defaults(root, arguments, flags)
+        result = root(
+            args=arguments, prog_name="kcluster", standalone_mode=False, default_map=defaults
+        )
     except ClickException as problem:
         from kcluster.cli.framework import output, spellings
 
         if (own := spellings.exact_spelling(arguments)) != arguments:
-            return [*own, *program]
+            return own
         if type(problem).__name__ == "NoArgsIsHelpError":  # its message is the help of a group
             sys.stderr.write(f"{problem.format_message()}\n")
         else:
-            output.print_error(_explain_click_error(problem, arguments, root))
+            words = line_parts.without_program(root, arguments)
+            output.print_error(_explain_click_error(problem, words, root))
         return EXIT_USAGE
     except typer.Abort:
         return EXIT_INTERRUPTED
@@ -236,9 +239,12 @@ def _explain_click_error(problem: Any, arguments: list[str], root: Any) -> Usage
 
     The error suggests a corrected command line when one can be found.
     """
-    from kcluster.cli.framework import suggest
+    from kcluster.cli.framework import spellings, suggest
     from kcluster.errors import UsageError
 
+    own_command, _ = spellings.find_words(arguments)
+    if own_command is not None:  # Click takes `groups delete` for `groups` with an argument.
+        return suggest.unknown_command_error(arguments)
     context: Any = getattr(problem, "ctx", None)
     message = problem.format_message().rstrip(".")
     if type(problem).__name__ == "BadOptionUsage":  # without its value, or with one too many
@@ -263,18 +269,16 @@ def _explain_click_error(problem: Any, arguments: list[str], root: Any) -> Usage
     return UsageError(message, " ".join(usage), f"{context.command_path} --help")
 
 
-def _config_defaults(root: Any, command: str, arguments: list[str]) -> dict[str, Any] | None:
+def _config_defaults(root: Any, arguments: list[str], flags: set[str]) -> dict[str, Any] | None:
     """Make the options read their environment variables, and return Click's default map with the
-    values of config files, if there are any."""
-    options = arguments[: arguments.index("--")] if "--" in arguments else arguments
-    if not {"-h", "--help"}.isdisjoint(options):
-        return None  # help needs no values, and would list an environment variable for each option
+    values of config files, if there are any. `flags` has the options that were typed."""
     from kcluster.cli.framework import option_defaults
 
     option_defaults.bind_options_to_env(root)
-    has_other_file = option_defaults.has_up_file_argument(command, arguments)
+    command = _command_name(arguments)
+    has_other_file = command == "up" and not flags.isdisjoint({"-f", "--file"})
     config_files = option_defaults.existing_config_files(without_project=has_other_file)
-    if (command == "config" and "export" not in arguments) or not config_files:
+    if (command == "config" and arguments[1:2] != ["export"]) or not config_files:
         return None
     return option_defaults.default_map(root, command, option_defaults.read_values(config_files))
 

@@ -24,7 +24,7 @@ from kcluster.cli.framework.options import (
     format_cluster_option,
     parse_duration_ms,
 )
-from kcluster.cli.framework.parameters import flag, option
+from kcluster.cli.framework.parameters import TYPED, flag, option, value_source
 from kcluster.cli.framework.traits import traits
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.supervisor_client.find import running_cluster
@@ -52,6 +52,7 @@ IS_TAB = "KCLUSTER_TAB" in os.environ
 @app.command()
 @traits(changes_only_with=("allow_changes",))
 def top(
+    context: typer.Context,
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
     registry: RegistryUrl = None,
@@ -94,7 +95,7 @@ def top(
     if not REFRESH_MS_MIN <= interval_ms <= REFRESH_MS_MAX:
         what = f"{refresh!r} is out of range for --refresh"
         raise InvalidInput(what, "the range is 50ms to 60s", "250ms").about(refresh)
-    if not web and any(word.partition("=")[0] in ("--host", "--port") for word in sys.argv):
+    if not web and TYPED in (value_source(context, "host"), value_source(context, "port")):
         raise InvalidInput("--host and --port need --web", "", "kcluster top --web")
     if allow_changes and (read_only or save_read_only is not None):
         other = "--read-only" if read_only else "--save-read-only"

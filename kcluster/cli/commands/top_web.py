@@ -33,10 +33,11 @@ def serve_web_tui(name: str, host: str | None, port: int | None, *, is_read_only
         port = listener.getsockname()[1]
         if bound.is_unspecified:
             host = socket.gethostname()
-        words = [word for word in sys.argv[1:] if word != "--"]
+        words = sys.argv[1:]
         if is_read_only:
             # The option may come from a config file, which may be changed while the server runs.
-            words.append("--read-only")
+            name_at = next(at for at, word in enumerate(words) if not word.startswith("-"))
+            words.insert(name_at + 1, "--read-only")
         command = interpreter.python_command("kcluster.cli.main", *words)
         title = f"kcluster top: {name}"
         server = TuiWebServer(command, host, title=title, is_read_only=is_read_only)

@@ -267,15 +267,6 @@ def use_config_file(context: Any, file: Path | None) -> Path | None:
     return file
 
 
-def has_up_file_argument(command: str, arguments: list[str]) -> bool:
-    """Whether the command line has `up --file`, or `-f` alone or among short options as in `-df`.
-    Then ./kcluster.toml is not read at all."""
-    return command == "up" and any(
-        word.startswith("--file") or (word[:1] == "-" != word[1:2] and "f" in word)
-        for word in arguments
-    )
-
-
 def typed_broker_configs(context: Any) -> list[str]:
     """Return the options -X of the command line, without the values from config files and
     variables."""

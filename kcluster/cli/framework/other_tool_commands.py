@@ -17,6 +17,10 @@ class Exact(str):
     A spelling that deletes, kills or skips a question is never exact."""
 
 
+class Advice(str):
+    """A sentence that says how to do the job of an option for which kcluster has no synonym."""
+
+
 WORDS: Final[dict[str, str]] = {
     # clusters
     **dict.fromkeys(("ps", "clusters", "cluster list", "cluster ls"), Exact("ls")),
@@ -49,6 +53,7 @@ WORDS: Final[dict[str, str]] = {
     "quota remove": "quota unset", "group seek": "group reset", "perf": "bench produce",
     "clean": "topic cleanup", "topic delete-records": "topic trim",
     "delete records": "topic trim",
+    "groups delete": "group delete", "groups reset": "group reset",
     "topic unset": "topic config", "group unset": "group config",
     "schema compatibility-level": "schema config",
 }  # fmt: skip
@@ -94,12 +99,18 @@ OPTIONS: Final[dict[str, str]] = {
         for flag in ("--topic", "-t")
     },
     "group --group": ARGUMENT, "group -g": ARGUMENT, "topic --name": ARGUMENT,
-    "transaction --transactional-id": ARGUMENT,
+    "transaction --transactional-id": ARGUMENT, "logs --broker": ARGUMENT,
     # records
     "consume --from-beginning": Exact("--from start"), "consume --follow": Exact(""),
     **dict.fromkeys(("--max-messages", "--num", "--limit"), Exact("--count")),
     "consume --group-id": Exact("--group"), "--key-separator": Exact("--key-delimiter"),
     "consume --offset": "--from", "produce --value": "",
+    "consume --tail": Advice("--from -10 starts 10 offsets before the end of each partition"),
+    "consume --since": Advice("--from @-10m starts with the records of the last 10 minutes"),
+    "consume --print-key": Advice("-f '%k %s\\n' prints keys and values, and so does -o jsonl"),
+    "produce --tombstone": Advice(
+        'with -i jsonl, the line {"key": "a", "value": null} is a tombstone'
+    ),
     # topics and groups
     **dict.fromkeys(("topic --config", "topic --topic-config", "topic --set"), Exact("-X")),
     "--replication-factor": Exact("--replicas"), "load --replicas": Exact("-r"),

@@ -10,13 +10,20 @@ its meaning. It runs the result of `exact_spelling`. `suggest` also uses the gue
 from __future__ import annotations
 
 import difflib
-import itertools
 import re
 from collections.abc import Callable
 from typing import Any, Final
 
 from kcluster.basics.command_hints import COMMANDS
 from kcluster.cli.framework import command_loader
+from kcluster.cli.framework.line_parts import (
+    Part,
+    first_part,
+    flags_of,
+    options_by_flag,
+    split_line,
+    words_of,
+)
 from kcluster.cli.framework.other_tool_commands import (
     ARGUMENT,
     DELETING_OPTIONS,
@@ -24,6 +31,7 @@ from kcluster.cli.framework.other_tool_commands import (
     SCRIPT_ACTIONS,
     VERBS,
     WORDS,
+    Advice,
     Exact,
 )
 from kcluster.cli.framework.parameters import enum_choices
@@ -53,11 +61,13 @@ def exact_spelling(arguments: Words) -> Words:
             return arguments
         path.append(verb)
         command = command.commands[verb]
-    if traits_of(command).deletes or not DELETING_OPTIONS.isdisjoint(rest):
+    rest = translate_options(path, rest, command, _exact_option)
+    flags = flags_of(split_line(command, rest))
+    if traits_of(command).deletes or not DELETING_OPTIONS.isdisjoint(flags):
         return arguments
-    if path == ["topic", "ls"] and not SCRIPT_ACTIONS.isdisjoint(rest):
+    if path == ["topic", "ls"] and not SCRIPT_ACTIONS.isdisjoint(flags):
         return arguments
-    return [*path, *translate_options(path, rest, command, _exact_option)]
+    return [*path, *rest]
 
 
 def _exact_command(words: Words) -> Words:
@@ -82,7 +92,7 @@ def find_words(words: Words) -> tuple[str | None, Words]:
 def verb_after_noun(words: Words) -> Words:
     """Return `topic create` for `create topic` and `create-topic`, and `topic ls` for
     `get topics`."""
-    match [*words[0].split("-"), *words[1:]] if words else []:
+    match [*words[0].split("-", 1), *words[1:]] if words else []:
         case [verb, noun, *rest] if any(verb in verbs for verbs in VERBS):
             group = noun if noun in COMMANDS and COMMANDS[noun].is_group else noun.removesuffix("s")
             if group in COMMANDS and COMMANDS[group].is_group:
@@ -108,43 +118,52 @@ replaces the option, as in `OPTIONS`, or None."""
 
 def translate_options(name: Words, words: Words, command: Any, look_up: OptionLookup) -> Words:
     """Replace the options that the command lacks. `words` are those after its name. The values of
-    options and the words after `--` stay as they are, whatever they look like."""
-    options = _options_by_flag(command)
-    arguments: Words = []
-    line: Words = []
-    remaining = iter(words)
-    for word in remaining:
-        flag, equals, value = word.partition("=")
-        is_foreign = flag.startswith("-") and flag != "--" and flag not in options
-        own = look_up(name, flag, command) if is_foreign else None
+    options and the words after `--` stay as they are, whatever they look like. An option also
+    stays if its replacement could mean something else, so that the parser still refuses it."""
+    parts: list[Part] = []
+    remaining = list(words)
+    while remaining:
+        part = first_part(command, remaining)
+        own = look_up(name, part.flags[0], command) if part.is_unknown else None
+        replaced = None
         if own == ARGUMENT:
-            arguments += [value] if equals else itertools.islice(remaining, 1)
-            continue
-        option = [word] if own is None else own.split() + [value] * bool(equals)
-        if word == "--":
-            option += remaining
-        elif len(option) == 1 and _awaits_value(option[0], options):
-            option += itertools.islice(remaining, 1)
-        line += _with_json_lines(option, options)
-    return [*arguments, *line]
+            replaced = _as_argument(remaining, command, before=parts)
+        elif own is not None and not isinstance(own, Advice):
+            replaced = _as_own_option(remaining, command, own)
+        if replaced is None:
+            parts.append(part._replace(words=_with_json_lines(part.words, command)))
+            del remaining[: len(part.words)]
+        else:
+            remaining = replaced
+    return words_of(parts)
 
 
-def _options_by_flag(command: Any) -> dict[str, Any]:
-    options = [param for param in command.params if param.param_type_name == "option"]
-    return {flag: param for param in options for flag in (*param.opts, *param.secondary_opts)}
+def _as_own_option(words: Words, command: Any, own: str) -> Words | None:
+    """Replace the option with which the words begin by `own`. Return None if the option has a value
+    that `own` does not take, as in `--from-beginning=true`."""
+    _, equals, value = words[0].partition("=")
+    if not equals:
+        return [*own.split(), *words[1:]]
+    option = options_by_flag(command).get(own)
+    return None if option is None or option.is_flag else [own, value, *words[1:]]
 
 
-def _awaits_value(word: str, options: dict[str, Any]) -> bool:
-    """Whether the next word is the value of this one, as after --count, -n and -en."""
-    if not word.startswith("-"):
-        return False
-    flags = [word] if word.startswith("--") else [f"-{letter}" for letter in word[1:]]
-    takes_value = [flag in options and not options[flag].is_flag for flag in flags]
-    return takes_value[-1:] == [True] and not any(takes_value[:-1])
+def _as_argument(words: Words, command: Any, before: list[Part]) -> Words | None:
+    """Replace the option with which the words begin by its value, as the command's first argument.
+    Return None if the line may have that argument already, as in `produce jobs --topic jobs`."""
+    _, *words = [*words[0].split("=", 1), *words[1:]]
+    if not words or words[0].startswith("-"):
+        return None
+    argument = next(param for param in command.params if param.param_type_name == "argument")
+    takes_several = argument.nargs == -1
+    follows_argument = any(not part.flags for part in before)
+    is_repeated = Part(words[:1]) in split_line(command, words[1:])
+    return words if takes_several or not (follows_argument or is_repeated) else None
 
 
-def _with_json_lines(option: Words, options: dict[str, Any]) -> Words:
+def _with_json_lines(option: Words, command: Any) -> Words:
     """Return an option with its value. A command that streams has jsonl in place of json."""
+    options = options_by_flag(command)
     asks_for_json = re.fullmatch(r"(-o ?|--output[ =])json", " ".join(option), re.IGNORECASE)
     if asks_for_json and "--output" in options and "jsonl" in enum_choices(options["--output"]):
         return ["--output", "jsonl"]
@@ -158,7 +177,9 @@ def _listed_option(name: Words, flag: str, command: Any) -> str | None:
     if own == ARGUMENT:
         is_offered = any(param.param_type_name == "argument" for param in command.params)
     else:
-        is_offered = not own or own.split()[0] in _options_by_flag(command)
+        is_offered = (
+            not own or isinstance(own, Advice) or own.split()[0] in options_by_flag(command)
+        )
     return own if is_offered else None
 
 
@@ -172,7 +193,7 @@ def guess_option(name: Words, flag: str, command: Any) -> str | None:
     own = _listed_option(name, flag, command)
     if own is not None or not flag.startswith("--"):
         return own
-    long = [own for own in _options_by_flag(command) if own.startswith("--")]
+    long = [own for own in options_by_flag(command) if own.startswith("--")]
     # The value of --password is no name of a file.
     harmless = [own for own in long if own not in (*DELETING_OPTIONS, f"{flag}-file")]
     # The dashes would make short names look alike, such as --tail and --tls.

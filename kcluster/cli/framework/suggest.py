@@ -25,6 +25,15 @@ from typing import Any, NamedTuple
 
 from kcluster.basics.command_hints import COMMANDS, CONNECTION_OPTIONS, resolve_aliases, shell_quote
 from kcluster.cli.framework import command_loader
+from kcluster.cli.framework.line_parts import (
+    HELP_FLAGS,
+    Part,
+    flags_of,
+    options_by_flag,
+    split_line,
+    without_program,
+    words_of,
+)
 from kcluster.cli.framework.options import parse_process_ids
 from kcluster.cli.framework.other_tool_commands import (
     ARGUMENT,
@@ -32,6 +41,8 @@ from kcluster.cli.framework.other_tool_commands import (
     DELETE,
     PREFIXES,
     WORDS,
+    Advice,
+    Exact,
 )
 from kcluster.cli.framework.parameters import ClickException
 from kcluster.cli.framework.spellings import (
@@ -101,7 +112,7 @@ class CommandTree(NamedTuple):
     def accepts(self, words: Words) -> bool:
         """Whether a command line is valid, and does more than print help."""
         command, _, rest = resolved = self.find(words)
-        if resolved.has_subcommands or not {"-h", "--help"}.isdisjoint(rest):
+        if resolved.has_subcommands or HELP_FLAGS & flags_of(split_line(command, rest)):
             return False
         try:
             params = command.make_context(command.name, rest).params
@@ -124,12 +135,13 @@ class CommandTree(NamedTuple):
         If no candidate is valid, return the command line for the help of the first candidate.
         """
         for name, rest, tail in candidates:
-            corrected = self.with_guessed_options(name, tail)
+            typed = [*rest, *tail]
+            corrected = self.with_guessed_options(name, typed)
             example = self.traits(name).example.split()
-            for options in (tail, corrected, [*corrected, *example]):
-                is_named = rest or options or not self.traits(name).deletes
-                if is_named and self.accepts([*name, *rest, *options]):
-                    return [*name, *rest, *options]
+            for words in (typed, corrected, [*corrected, *example]):
+                is_named = words or not self.traits(name).deletes
+                if is_named and self.accepts([*name, *words]):
+                    return [*name, *words]
         name, rest, tail = candidates[0]
         is_help = not {"-h", "--help"}.isdisjoint(tail)
         if not self.traits(name).deletes and not is_help and self.accepts([*name, *rest]):
@@ -158,10 +170,10 @@ def unknown_command_error(arguments: Sequence[str]) -> UsageError:
     if leading and not (resolved.rest and resolved.has_subcommands):
         what = f"option {leading[0]} comes before the command"
         return _error_with_suggestion(what, "options of a command follow its name", line)
-    if resolved.name:
+    if resolved.name and resolved.has_subcommands:
         why = f"there are {', '.join(resolved.command.commands)}"
     elif candidates:
-        why = f"it is called {' '.join(commands.find(line).name)!r} here"
+        why = f"the closest command is {' '.join(commands.find(line).name)!r}"
     else:
         why = "kcluster --help lists all commands"
     what = f"there is no command {' '.join([*resolved.name, *resolved.rest[:1]])!r}"
@@ -194,7 +206,8 @@ def _guess_commands(typed: Words, tail: Words, commands: CommandTree) -> Iterato
     """
     typed = _reorder_verb_and_noun(list(itertools.dropwhile(PREFIXES.__contains__, typed)))
     command, group, below = resolved = commands.find(typed)
-    if group and not (below and resolved.has_subcommands):
+    target, rest = find_words(typed)
+    if group and target is None and not (below and resolved.has_subcommands):
         yield CommandCandidate(group, below, tail)
         return
     if typed and typed[0].lower() in DELETE and " ".join(typed[:2]).lower() not in WORDS:
@@ -202,7 +215,6 @@ def _guess_commands(typed: Words, tail: Words, commands: CommandTree) -> Iterato
         name = ["remove-broker"] if _are_broker_ids(typed[1:]) else ["topic", "delete"]
         yield CommandCandidate(name, typed[1:], tail if len(typed) == 2 else ["--help"])
         return
-    target, rest = find_words(typed)
     if target is not None:
         if rest and target.endswith(" ls"):  # `topics create`: the word stands for the group
             yield from _guess_commands([*target.split()[:-1], *rest], tail, commands)
@@ -300,17 +312,24 @@ def unknown_option_error(option: str, arguments: Sequence[str], context: Any) ->
     own_name = guess_option(name, option, command)
     if own_name is None:
         return None
+    if isinstance(own_name, Advice):
+        return refuse(own_name, [*name, "--help"])
     line = [*name, *commands.with_guessed_options(name, rest)]
     if not commands.accepts(line):
         line = [*name, "--help"]
     if own_name == ARGUMENT:
         return refuse("the name is an argument here", line)
-    return refuse(f"it is called {own_name!r} here" if own_name else "it is not needed here", line)
+    if not own_name:
+        return refuse("it is not needed here", line)
+    if isinstance(own_name, Exact):
+        return refuse(f"it is called {own_name!r} here", line)
+    return refuse(f"the closest option is {own_name!r}", line)
 
 
 def _with_confirm_option(name: Words, rest: Words, context: Any) -> Words:
     """Return the command line with `--confirm NAME` in place of an option such as --yes."""
-    rest = [word for word in rest if word not in CONFIRMING]
+    parts = split_line(context.command, rest)
+    rest = words_of([part for part in parts if part.words[0] not in CONFIRMING])
     try:
         params = context.command.make_context(name[-1], list(rest), context.parent).params
     except (ClickException, UsageError):
@@ -325,18 +344,22 @@ def _without_auth_options(words: Sequence[str], command: Any) -> Words:
     values."""
     left_out = set(CONNECTION_OPTIONS) - {flag for param in command.params for flag in param.opts}
     with_value = left_out - {"--tls"}
-    return [
-        word
-        for before, word in zip(["", *words], words, strict=False)
-        if word.partition("=")[0] not in left_out and before not in with_value
-    ]
+    parts = iter(split_line(command, words))
+    line: Words = []
+    for part in parts:
+        if left_out.isdisjoint(part.flags):
+            line += part.words
+        elif part.words[0] in with_value:
+            next(parts, None)
+    return line
 
 
 def misused_c_option_error(arguments: Sequence[str], value: str) -> UsageError:
     """Return the error for `-c retention.ms=1000`, because -c sets a config in rpk."""
-    line = [
-        "-X" if arguments[at + 1 : at + 2] == [value] else word for at, word in enumerate(arguments)
-    ]
+    line: Words = []
+    for part in split_line(command_loader.cached_commands(arguments[0]), arguments):
+        is_misused = part.value == value and part.flags[-1] in ("-c", "--cluster")
+        line += [*part.flags[:-1], "-X", value] if is_misused else part.words
     why = "configs are set with -X"
     return _error_with_suggestion(f"{value!r} is not the name of a cluster", why, line)
 
@@ -354,18 +377,28 @@ def expand_hint_to_command(hint: str, value: str | None, arguments: Sequence[str
     flag = words[:-1]
     if len(words) != 1 + (hint[:1] == "-"):
         return hint
-    line: Words = []
-    for word in arguments:
-        line += word.split("=", 1) if word[:2] == "--" else [word]
-    places = [at for at, word in enumerate(line) if word == value]
-    if flag and not places:
-        params = CommandTree(command_loader.cached_commands(line[0])).find(line).command.params
-        names = next((param.opts for param in params if flag[0] in param.opts), flag)
-        places = [at for at in range(1, len(line)) if line[at - 1] in names]
-    if places:
-        line[places[0]] = words[-1]
+    root = command_loader.cached_commands(arguments[0])
+    option = options_by_flag(CommandTree(root).find(list(arguments)).command).get(words[0])
+    parts = split_line(root, without_program(root, list(arguments)))
+    # Other options may have the same value, so the option that the hint names comes first.
+    named = [part for part in parts if option and set(part.flags) & set(option.opts)]
+    with_value = [part for part in named + parts if value in _values_in(part)]
+    if wrong := next(iter(with_value + named), None):
+        parts = [_with_value(part, value, words[-1]) if part is wrong else part for part in parts]
     elif flag:
-        line += words
+        parts.insert(len(parts) - parts[-1].is_tail, Part(words))
     else:
         return hint
-    return _format_command_line(line)
+    return _format_command_line(words_of(parts))
+
+
+def _values_in(part: Part) -> Words:
+    if part.flags:
+        return [] if part.value is None else [part.value]
+    return part.words
+
+
+def _with_value(part: Part, old: str | None, new: str) -> Part:
+    if part.flags:
+        return Part([*part.flags, new])
+    return Part([new if word == old else word for word in part.words])

@@ -20,6 +20,7 @@ from kcluster.cli.framework.other_tool_commands import (
     OPTIONS,
     VERBS,
     WORDS,
+    Advice,
     Exact,
 )
 from kcluster.errors import UsageError
@@ -91,7 +92,7 @@ def option_cases(*, is_exact: bool) -> Iterator[tuple[str, str, str]]:
                 if any(param.param_type_name == "argument" for param in command.params):
                     rest = rest.removeprefix("1")
                     yield name, f"{name} {rest} {flag} orders", f"{name} orders {rest}"
-            elif not own:
+            elif not own or isinstance(own, Advice):
                 yield name, f"{name} {flag} {rest}", f"{name} {rest}"
             elif (param := options.get(own.split()[0])) is not None:
                 value = "" if param.is_flag or " " in own else VALUES.get(own, "2")
@@ -162,6 +163,12 @@ def test_no_exact_spelling_deletes_kills_or_skips_a_question() -> None:
         ("events --output=JSON", "events -o jsonl"),
         ("events -ojson", "events -o jsonl"),
         ("logs 1 --tail 3", "logs 1 -n 3"),
+        ("logs --broker 1 --tail 3", "logs 1 -n 3"),
+        ("produce --topic a hello -k a", "produce a hello -k a"),
+        ("consume a --topic b --topic=c", "consume a b c"),
+        ("run --tls --nodes 1 app --nodes -- a", "run --tls -n 1 -- app --nodes -- a"),
+        ("ps -a --debug", "ls"),
+        ("topic --debug list --debug", "topic ls"),
         ("get topics --json", "topic ls -o json"),
         ("run --nodes 1 -- app --json --nodes", "run -n 1 -- app --json --nodes"),
         ("--debug ps -a", "ls"),
@@ -191,6 +198,50 @@ def test_a_deletion_or_a_typo_stays_a_hint(
 ) -> None:
     assert parse(line) is None
     assert capsys.readouterr().err.splitlines()[-1].startswith("try: kcluster ")
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "produce jobs --topic jobs",
+        "produce --topic jobs jobs",
+        "produce jobs --topic other",
+        "produce --topic jobs -t other",
+        "produce jobs --topic",
+        "consume jobs --topic=-e",
+        "consume jobs --from-beginning=true",
+        "consume jobs --follow=false",
+        "consume jobs --json=-e",
+        "describe-topic-config",
+    ],
+)
+def test_an_ambiguous_line_stays_refused(
+    parse: Parse, line: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert parse(line) is None
+    assert capsys.readouterr().err.endswith(" --help\n")
+
+
+@pytest.mark.parametrize(
+    ("line", "name", "value"),
+    [
+        ("produce a -k --debug b", "key", "--debug"),
+        ("send a --key-separator --debug b", "key_delimiter", "--debug"),
+        ("send a -- --debug", "value", "--debug"),
+        ("send a -k --fresh", "key", "--fresh"),
+        ("run app --debug -- a", "program", ["app", "--debug", "--", "a"]),
+        # These values must not keep the command from reading kcluster.toml.
+        ("produce a b -k -h", "cluster", "shop"),
+        ("up -Xfetch.max.bytes=9999", "cluster", "shop"),
+    ],
+)
+def test_a_value_is_not_taken_for_an_option(
+    parse: Parse, line: str, name: str, value: object
+) -> None:
+    Path("kcluster.toml").write_text('cluster = "shop"')
+    parsed = parse(line)
+    assert parsed is not None
+    assert parsed[1][name] == value
 
 
 @pytest.mark.extended

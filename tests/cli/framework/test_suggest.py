@@ -105,6 +105,13 @@ DELETING = {name for name, traits in TRAITS.items() if traits.deletes}
         ("topic ls other", "topic ls -c other"),
         ("down 2", "stop-broker 2"),
         ("down other -c dev", "down --help"),
+        ("groups delete billing", "group delete billing"),
+        ("groups reset billing --to-earliest", "group reset billing --to earliest"),
+        # A value is not taken for an option, nor an option for a value.
+        ("write jobs --topic jobs", "produce jobs"),
+        ("write jobs -k -h", "produce jobs -k -h"),
+        ("produce a -k --user b --file f", "produce a --file f"),
+        ("produce a --request-timeout 0s -- --b=c", "produce a --request-timeout 10s -- --b=c"),
         # rpk
         ("rpk topic create orders -p 3", "topic create orders -p 3"),
         ("topic consume orders -n 3", "consume orders --from start -n 3"),
@@ -130,6 +137,23 @@ def test_a_script_without_its_prefix_is_suggested_with_it(
 ) -> None:
     assert main.run(line.split(), ROOTS) == 2
     assert capsys.readouterr().err.splitlines()[-1] == f"try: kcluster kafka-{line}"
+
+
+@pytest.mark.parametrize(
+    ("line", "why"),
+    [
+        ("topic delete a --bootstrap-server h:1", "it is called '--bootstrap' here"),
+        ("status --wach", "the closest option is '--watch'"),
+        ("consume a --offset 1", "the closest option is '--from'"),
+        ("rebalance", "the closest command is 'reassign'"),
+        ("consume a --since 10m", "--from @-10m starts"),
+    ],
+)
+def test_only_an_exact_synonym_is_presented_as_one(
+    line: str, why: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main.run(line.split(), ROOTS) == 2
+    assert why in capsys.readouterr().err
 
 
 def test_without_a_similar_command_the_help_is_suggested(
@@ -167,7 +191,6 @@ def test_every_suggestion_can_be_run(
     hints = {
         unknown_command_error([*line.split(), *argument.split()]).hint
         for line in WORDS.keys() | DELETE | verbs
-        if not line.startswith("groups")  # The parser takes it for the command `groups`.
     }
     assert len(hints) > 20
     for _, *line in map(shlex.split, hints):
