@@ -120,6 +120,7 @@ def translate_options(name: Words, words: Words, command: Any, look_up: OptionLo
     """Replace the options that the command lacks. `words` are those after its name. The values of
     options and the words after `--` stay as they are, whatever they look like. An option also
     stays if its replacement could mean something else, so that the parser still refuses it."""
+    arguments: Words = []
     parts: list[Part] = []
     remaining = list(words)
     while remaining:
@@ -127,7 +128,11 @@ def translate_options(name: Words, words: Words, command: Any, look_up: OptionLo
         own = look_up(name, part.flags[0], command) if part.is_unknown else None
         replaced = None
         if own == ARGUMENT:
-            replaced = _as_argument(remaining, command, before=parts)
+            _, *following = [*remaining[0].split("=", 1), *remaining[1:]]
+            if not _may_be_argument(following, command, before=parts, is_first=not arguments):
+                return words
+            arguments.append(following[0])
+            replaced = following[1:]
         elif own is not None and not isinstance(own, Advice):
             replaced = _as_own_option(remaining, command, own)
         if replaced is None:
@@ -135,7 +140,7 @@ def translate_options(name: Words, words: Words, command: Any, look_up: OptionLo
             del remaining[: len(part.words)]
         else:
             remaining = replaced
-    return words_of(parts)
+    return [*arguments, *words_of(parts)]
 
 
 def _as_own_option(words: Words, command: Any, own: str) -> Words | None:
@@ -148,17 +153,16 @@ def _as_own_option(words: Words, command: Any, own: str) -> Words | None:
     return None if option is None or option.is_flag else [own, value, *words[1:]]
 
 
-def _as_argument(words: Words, command: Any, before: list[Part]) -> Words | None:
-    """Replace the option with which the words begin by its value, as the command's first argument.
-    Return None if the line may have that argument already, as in `produce jobs --topic jobs`."""
-    _, *words = [*words[0].split("=", 1), *words[1:]]
+def _may_be_argument(words: Words, command: Any, before: list[Part], *, is_first: bool) -> bool:
+    """Whether the first word, which is the value of an option such as --topic, may become the
+    command's first argument. It may not if the line has that argument already, as in
+    `produce jobs --topic jobs`. `is_first` says that no such option came before."""
     if not words or words[0].startswith("-"):
-        return None
+        return False
     argument = next(param for param in command.params if param.param_type_name == "argument")
     takes_several = argument.nargs == -1
-    follows_argument = any(not part.flags for part in before)
-    is_repeated = Part(words[:1]) in split_line(command, words[1:])
-    return words if takes_several or not (follows_argument or is_repeated) else None
+    is_repeated = Part(words[:1]) in (*before, *split_line(command, words[1:]))
+    return takes_several or (is_first and not is_repeated)
 
 
 def _with_json_lines(option: Words, command: Any) -> Words:

@@ -165,7 +165,8 @@ def test_no_exact_spelling_deletes_kills_or_skips_a_question() -> None:
         ("logs 1 --tail 3", "logs 1 -n 3"),
         ("logs --broker 1 --tail 3", "logs 1 -n 3"),
         ("produce --topic a hello -k a", "produce a hello -k a"),
-        ("consume a --topic b --topic=c", "consume a b c"),
+        ("consume a --topic b --topic=c", "consume b c a"),
+        ("produce hello --topic jobs", "produce jobs hello"),
         ("run --tls --nodes 1 app --nodes -- a", "run --tls -n 1 -- app --nodes -- a"),
         ("ps -a --debug", "ls"),
         ("topic --debug list --debug", "topic ls"),
@@ -205,7 +206,6 @@ def test_a_deletion_or_a_typo_stays_a_hint(
     [
         "produce jobs --topic jobs",
         "produce --topic jobs jobs",
-        "produce jobs --topic other",
         "produce --topic jobs -t other",
         "produce jobs --topic",
         "consume jobs --topic=-e",
