@@ -25,6 +25,7 @@ AsyncCluster has the same methods, as coroutines. The files:
                         connections
 
     process_control     kills, starts and signals processes
+    process_selector    decides which processes a command or a method applies to
     process_lookup      finds the broker with a role, such as the leader of a partition
     faults              breaks parts of a cluster whose processes keep running
     chaos               breaks it by a scenario

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final, cast
 
@@ -16,7 +16,8 @@ from kcluster.client_core.argument_types import BrokerLike, Brokers
 from kcluster.cluster import process_lookup
 from kcluster.cluster.local_connection import LocalConnection
 from kcluster.cluster.operations import kill
-from kcluster.cluster.process_lookup import PartitionName, RoleSelector
+from kcluster.cluster.process_lookup import RoleSelector
+from kcluster.cluster.process_selector import ProcessSelector
 from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.errors import ArgumentError, InvalidInput, TimedOut
 from kcluster.observe.failover_timeline import FailoverStep
@@ -102,12 +103,16 @@ def _plan_kill(
         ids = _bus_addresses(connection, more)
     else:
         ids = resolve_processes(connection, broker, more, role)
+    selector = ProcessSelector(
+        ids=tuple(ids),
+        random=bool(is_random),
+        leader_of=role.get("leader_of") if pauses_followers else None,
+    )
     seed = options.get("seed", random.SystemRandom().getrandbits(32))
     with _options_as_arguments():
         return kill.KillPlan(
-            ids=ids,
+            selector=selector,
             seed=seed if is_random else None,
-            leader_of=role.get("leader_of") if pauses_followers else None,
             pauses_followers=pauses_followers,
             signal=options.get("signal", "KILL"),
             loses_power=options.get("power_loss", False),
@@ -129,7 +134,7 @@ def start_or_resume(
     broker: Brokers | None,
     more: Sequence[BrokerLike],
     role: RoleSelector,
-    states: Iterable[ProcessStateName],
+    states: Sequence[ProcessStateName],
     command: Callable[[list[int]], c.OrdinaryCommand],
 ) -> list[int]:
     """Send the command for the named processes, or else for all processes in these states."""
@@ -147,13 +152,14 @@ def resolve_processes(
     broker: Brokers | None,
     more: Sequence[BrokerLike],
     role: RoleSelector,
-    states: Iterable[ProcessStateName] = ("running",),
+    states: Sequence[ProcessStateName] = ("running",),
 ) -> list[int]:
     """Return the ids of the processes that the checked arguments of a method name. A follower has
     to be in one of these states."""
     process_lookup.require_one_process_selector(broker=broker, **role)
     if broker is None:
-        return [_process_with_role(connection, role, states), *_bus_addresses(connection, more)]
+        selector = ProcessSelector(**cast("dict[str, Any]", role))
+        return [*selector.resolve(connection.of_thread, states), *_bus_addresses(connection, more)]
     ids = _bus_addresses(connection, [*cast("list[int]", broker), *more])
     if not ids:
         raise ArgumentError("the list of brokers must not be empty")
@@ -163,18 +169,3 @@ def resolve_processes(
 def _bus_addresses(connection: LocalConnection, brokers: Sequence[BrokerLike]) -> list[int]:
     controller_id = process_id_for_json(COORDINATOR, connection.first_id)
     return [COORDINATOR if id == controller_id else cast("int", id) for id in brokers]
-
-
-def _process_with_role(
-    connection: LocalConnection, role: RoleSelector, states: Iterable[ProcessStateName]
-) -> int:
-    if role.get("controller"):
-        return COORDINATOR
-    if (group := role.get("coordinator_of")) is not None:
-        return connection.admin.coordinator(group)
-    image = connection.image()
-    if (partition := role.get("leader_of")) is not None:
-        return process_lookup.leader_of(cast("PartitionName", partition), image)
-    followed = cast("PartitionName", role["follower_of"])
-    candidates = connection.of_thread.ids_in_state(*states)
-    return process_lookup.followers_of(followed, image, candidates, " or ".join(states))[0]

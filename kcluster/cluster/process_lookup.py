@@ -3,6 +3,7 @@
 broker 2              kill(2)
 a leader              kill(leader_of="orders-0")
 a follower            kill(follower_of="orders-0")       the first one that is in sync and runs
+all followers         kill(followers_of="orders-0")      those that run
 a group coordinator   kill(coordinator_of="billing")     of this consumer group
 the coordinator       kill(controller=True)
 """
@@ -33,6 +34,7 @@ class RoleSelector(TypedDict, total=False):
 
     leader_of: PartitionOrTopic | None
     follower_of: PartitionOrTopic | None
+    followers_of: PartitionOrTopic | None
     coordinator_of: GroupLike | None
     controller: bool | None
 
@@ -102,7 +104,7 @@ def followers_of(
 
 def require_one_process_selector(**selectors: object) -> None:
     """Raise ArgumentError unless exactly one of these arguments is given, and none is unknown."""
-    what = "name one process: a broker id, leader_of, follower_of, coordinator_of or controller"
+    what = f"name processes in one way: by id, or with {', '.join(RoleSelector.__annotations__)}"
     if unknown := sorted(selectors.keys() - {"broker", *RoleSelector.__annotations__}):
         raise ArgumentError(f"{what}; unknown: {', '.join(unknown)}")
     named = [name for name, value in selectors.items() if value is not None and value is not False]

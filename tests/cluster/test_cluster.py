@@ -96,6 +96,9 @@ def test_processes_are_found_by_their_roles(cluster: Cluster) -> None:
     follower = cluster.pause(follower_of=("orders", 0))
     assert follower in set(orders.isr) - {orders.leader}
     assert cluster.resume() == [follower]
+    followers = {1, 2, 3} - {orders.leader}
+    assert cluster.pause(followers_of=orders) in followers
+    assert set(cluster.resume(followers_of="orders-0")) == followers
     controller = cluster.kill(controller=True)
     assert cluster.start(controller) == [controller]
     orders.send("book")

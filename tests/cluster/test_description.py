@@ -232,12 +232,12 @@ RENAMED = {
         # A Cluster ends with its program, and is ephemeral unless it has a directory.
         ("up", Cluster, "detach no_tui attached ephemeral no_auth dry_run"),
         # A loop repeats a kill, and `Cluster.chaos` has a checked load.
-        ("kill-broker", Cluster.kill, "times interval check followers_of"),
-        # These methods take several ids, and `follower_of`.
-        ("pause-broker", Cluster.pause, "followers_of random_one"),
-        ("start-broker", Cluster.start, "followers_of random_one"),
-        ("stop-broker", Cluster.stop, "followers_of random_one"),
-        ("restart-broker", Cluster.restart, "followers_of random_one"),
+        ("kill-broker", Cluster.kill, "times interval check"),
+        # These methods take ids, which a program can choose at random.
+        ("pause-broker", Cluster.pause, "random_one"),
+        ("start-broker", Cluster.start, "random_one"),
+        ("stop-broker", Cluster.stop, "random_one"),
+        ("restart-broker", Cluster.restart, "random_one"),
         ("add-broker", Cluster.add_broker, ""),
         *(
             (f"fault {name}", getattr(Faults, name), "")

@@ -144,8 +144,8 @@ OBJECTS: dict[str, tuple[Any, list[Any]]] = {
 MEANINGS = {
     "topic": "topic topics delete_topics.names topics.names topic.name create_topic.name"
     " add_partitions.name",
-    "partition": "partition partitions tp leader_of follower_of partition.number offsets before"
-    " commit.metadata targets assignment",
+    "partition": "partition partitions tp leader_of follower_of followers_of partition.number"
+    " offsets before commit.metadata targets assignment",
     "group": "group_id coordinator_of describe_groups.names",
     "broker": "broker brokers more to from_brokers left right assignments",
 }

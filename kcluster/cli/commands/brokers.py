@@ -10,16 +10,16 @@ from kcluster.basics.addresses import format_address
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.cli.framework import output
 from kcluster.cli.framework.broker_selectors import (
-    ALIVE,
     SELECTORS,
     All,
-    BrokerSelection,
     Coordinator,
+    CoordinatorOf,
     FollowersOf,
     Ids,
     LeaderOf,
     RandomOne,
     all_broker_ids,
+    parse_selector,
 )
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -32,6 +32,7 @@ from kcluster.cli.framework.traits import traits
 from kcluster.cli.reports.process_change import ProcessChangeNotes
 from kcluster.cli.reports.recovery import show_log_recovery
 from kcluster.cluster.process_connections import ProcessConnections
+from kcluster.cluster.process_selector import ALIVE
 from kcluster.observe.diagnosis.problems import ENDED
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import VERBS, ProcessCommand, process_names
@@ -62,6 +63,7 @@ def start_broker(
     random_one: RandomOne = False,
     leader_of: LeaderOf = None,
     followers_of: FollowersOf = None,
+    coordinator_of: CoordinatorOf = None,
     timeout: Timeout = "30s",
 ) -> None:
     """Start brokers and wait until they are ready.
@@ -75,10 +77,10 @@ def start_broker(
     kcluster start-broker 2
     kcluster start-broker --all
     """
-    selection = BrokerSelection.of_command(context)
+    selector = parse_selector(context)
     timeout_ms = parse_duration_ms(timeout)
     with ProcessConnections.for_cluster(cluster) as connections:
-        process_ids = selection.resolve(connections, ENDED)
+        process_ids = selector.resolve(connections, ENDED)
         if all:
             process_ids += all_broker_ids(connections.control)
             down = connections.ids_in_state(*ENDED, "starting")
@@ -115,6 +117,7 @@ def stop_broker(
     random_one: RandomOne = False,
     leader_of: LeaderOf = None,
     followers_of: FollowersOf = None,
+    coordinator_of: CoordinatorOf = None,
     timeout: Timeout = "30s",
 ) -> None:
     """Shut brokers down cleanly.
@@ -124,10 +127,10 @@ def stop_broker(
     \b
     kcluster stop-broker 2
     """
-    selection = BrokerSelection.of_command(context)
+    selector = parse_selector(context)
     timeout_ms = parse_duration_ms(timeout)
     with ProcessConnections.for_cluster(cluster) as connections:
-        process_ids = selection.resolve(connections, ALIVE)
+        process_ids = selector.resolve(connections, ALIVE)
         _run_process_command(connections, c.Stop(process_ids, timeout_ms))
 
 
@@ -142,6 +145,7 @@ def restart_broker(
     random_one: RandomOne = False,
     leader_of: LeaderOf = None,
     followers_of: FollowersOf = None,
+    coordinator_of: CoordinatorOf = None,
     timeout: Timeout = "30s",
 ) -> None:
     """Shut brokers down cleanly and start them again.
@@ -149,10 +153,10 @@ def restart_broker(
     \b
     kcluster restart-broker 2
     """
-    selection = BrokerSelection.of_command(context)
+    selector = parse_selector(context)
     timeout_ms = parse_duration_ms(timeout)
     with ProcessConnections.for_cluster(cluster) as connections:
-        process_ids = selection.resolve(connections, ALIVE)
+        process_ids = selector.resolve(connections, ALIVE)
         _run_process_command(connections, c.Restart(process_ids, timeout_ms))
 
 
@@ -167,6 +171,7 @@ def pause_broker(
     random_one: RandomOne = False,
     leader_of: LeaderOf = None,
     followers_of: FollowersOf = None,
+    coordinator_of: CoordinatorOf = None,
     for_time: str | None = option("--for TIME", "Resume them after this time."),
 ) -> None:
     """Suspend brokers with SIGSTOP.
@@ -177,10 +182,10 @@ def pause_broker(
     kcluster pause-broker 2 --for 5s
     kcluster pause-broker --followers-of orders-0 --for 2s
     """
-    selection = BrokerSelection.of_command(context)
+    selector = parse_selector(context)
     for_ms = optional_ms(for_time)
     with ProcessConnections.for_cluster(cluster) as connections:
-        process_ids = selection.resolve(connections, ["running"])
+        process_ids = selector.resolve(connections, ["running"])
         _run_process_command(connections, c.Pause(process_ids, for_ms))
 
 
@@ -195,15 +200,16 @@ def resume_broker(
     random_one: RandomOne = False,
     leader_of: LeaderOf = None,
     followers_of: FollowersOf = None,
+    coordinator_of: CoordinatorOf = None,
 ) -> None:
     """Resume paused brokers.
 
     \b
     kcluster resume-broker 2
     """
-    selection = BrokerSelection.of_command(context)
+    selector = parse_selector(context)
     with ProcessConnections.for_cluster(cluster) as connections:
-        process_ids = selection.resolve(connections, ["paused"])
+        process_ids = selector.resolve(connections, ["paused"])
         _run_process_command(connections, c.Resume(process_ids))
 
 

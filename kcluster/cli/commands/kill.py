@@ -19,15 +19,15 @@ from kcluster.basics.process_ids import COORDINATOR, process_id_for_json
 from kcluster.basics.wording import duration_text, format_duration, pluralize
 from kcluster.cli.framework import output
 from kcluster.cli.framework.broker_selectors import (
-    ALIVE,
     SELECTORS,
     All,
-    BrokerSelection,
     Coordinator,
+    CoordinatorOf,
     FollowersOf,
     Ids,
     LeaderOf,
     RandomOne,
+    parse_selector,
 )
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -36,8 +36,6 @@ from kcluster.cli.framework.options import (
     OutputFormat,
     optional_ms,
     parse_duration_ms,
-    parse_partition,
-    parse_process_ids,
 )
 from kcluster.cli.framework.parameters import flag, option
 from kcluster.cli.framework.printer import display
@@ -89,6 +87,7 @@ def kill_broker(
     random_one: RandomOne = False,
     leader_of: LeaderOf = None,
     followers_of: FollowersOf = None,
+    coordinator_of: CoordinatorOf = None,
     pause_followers: bool = flag(
         "--pause-followers",
         "With --leader-of: pause the followers for a second before the kill, so that they"
@@ -111,7 +110,8 @@ def kill_broker(
     restart_after: str | None = option(
         "--restart-after TIME",
         "Start the process again this long after it has exited. Default: 1s with --wait recovered,"
-        " 3s with --pause-followers, and otherwise never, unless the cluster has --restart always.",
+        " 3s with --pause-followers, and otherwise never, unless the cluster has --restart always"
+        " and the signal is KILL.",
     ),
     wait: str = option(
         "--wait none|detected|elected|recovered",
@@ -122,7 +122,9 @@ def kill_broker(
         "--timeout TIME",
         "Longest time to wait. Default: 30s, plus the broker's session after a silent kill.",
     ),
-    times: int = option("--times N", "Number of kills.", 1, min=1),
+    times: int = option(
+        "--times N", "Number of kills. The brokers are selected again for each kill.", 1, min=1
+    ),
     interval: str = option("--interval TIME", "Shortest time from one kill to the next.", "5s"),
     check: bool = flag(
         "--check",
@@ -160,14 +162,9 @@ def kill_broker(
         why = "--pause-followers already reports which records were lost"
         hint = f"{LEADER_EXAMPLE} --pause-followers"
         raise InvalidInput("--pause-followers and --check cannot be used together", why, hint)
-    if pause_followers and (all or followers_of):
-        why = "it kills only the leader"
-        hint = f"{LEADER_EXAMPLE} --pause-followers"
-        raise InvalidInput("--pause-followers needs --leader-of, and no other broker", why, hint)
     plan = KillPlan(
-        ids=parse_process_ids(ids, ()) + [COORDINATOR] * coordinator,
+        selector=parse_selector(context),
         seed=seed if random_one else None,
-        leader_of=None if leader_of is None else parse_partition(leader_of, LEADER_EXAMPLE),
         pauses_followers=pause_followers,
         signal=signal_name,
         loses_power=power_loss,
@@ -178,7 +175,6 @@ def kill_broker(
         times=times,
         interval_ms=parse_duration_ms(interval),
     )
-    selection = BrokerSelection.of_command(context)
     recorded = running_cluster(cluster)
     unnoticed_ms = plan.detection_delay_ms(recorded)
     has_summary = check or times > 1
@@ -190,7 +186,6 @@ def kill_broker(
         ProcessConnections.for_cluster(cluster) as connections,
         _watch_for_interrupt(has_summary or plan.until != "none") as is_over,
     ):
-        plan.ids = selection.named_ids(connections, ALIVE)
         on_step = (lambda _: None) if is_json else _make_step_printer(plan, has_summary=has_summary)
         kill = partial(execute_plan, connections, recorded, plan, on_step, is_over)
         report = None
@@ -201,7 +196,7 @@ def kill_broker(
             command = rebuild_command_line(context, **({"seed": seed} if random_one else {}))
             result, report = kill_under_load(
                 cluster=cluster,
-                plan=plan,
+                is_followed_by_restart=plan.is_followed_by_restart(recorded),
                 kill=kill,
                 on_note=output.note,
                 is_over=is_over,

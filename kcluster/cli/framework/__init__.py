@@ -7,7 +7,7 @@ parameters             declares options and arguments, and reads their values
 line_parts             tells the options of a command line from its values and arguments
 numbers                reads the values that are numbers, sizes and durations
 options                declares options that several commands have
-broker_selectors       declares and resolves the options that select brokers
+broker_selectors       declares and parses the options that select brokers
 start_options          declares the options of `up` and `run`
 ineffective_configs    warns about topic configs that have no effect
 option_defaults        takes option values from config files and environment variables

@@ -20,7 +20,7 @@ from kcluster.basics.process_ids import process_id_for_json
 from kcluster.basics.wording import format_duration
 from kcluster.cluster.operations.leader_ahead import LeaderAheadResult, kill_leader_ahead_of_isr
 from kcluster.cluster.process_connections import ProcessConnections
-from kcluster.cluster.process_lookup import PartitionName, leader_of
+from kcluster.cluster.process_selector import ALIVE, ProcessSelector
 from kcluster.errors import InvalidInput, TimedOut, UsageError, check_choice
 from kcluster.observe.diagnosis.texts import explain_problems
 from kcluster.observe.failover import FailoverRunner
@@ -49,12 +49,10 @@ class KillPlan(msgspec.Struct, kw_only=True):
 
     The constructor raises InvalidInput for options that do not fit together."""
 
-    ids: Sequence[int] = ()
-    """The processes that each kill ends."""
+    selector: ProcessSelector = ProcessSelector()
+    """The processes to kill. They are looked up before each kill, because roles move."""
     seed: int | None = None
-    """With a seed, each kill also ends a running broker that is chosen at random."""
-    leader_of: PartitionName | None = None
-    """Each kill also ends the broker that leads this partition at that moment."""
+    """The seed of the selector's random choices."""
     pauses_followers: bool = False
     """Whether the followers are paused before the leader is killed; see `leader_ahead`."""
     signal: str = "KILL"
@@ -74,9 +72,11 @@ class KillPlan(msgspec.Struct, kw_only=True):
         self.signal = self.signal.upper().removeprefix("SIG")
         self.until = self.until.lower()
         is_clean = self.signal != "KILL"
-        has_more = self.ids or self.seed is not None or self.loses_power or self.times > 1
+        partition = self.selector.leader_of
+        has_other_brokers = self.selector != ProcessSelector(leader_of=partition)
+        has_more = has_other_brokers or self.loses_power or self.times > 1
         if self.pauses_followers and (
-            self.leader_of is None or has_more or is_clean or self.until != "none"
+            partition is None or has_more or is_clean or self.until != "none"
         ):
             raise InvalidInput(
                 "--pause-followers needs --leader-of, and no other broker or wait",
@@ -100,6 +100,13 @@ class KillPlan(msgspec.Struct, kw_only=True):
         """Return how long the controller may need to notice a kill: the broker's session timeout
         for a silent kill, and otherwise 0."""
         return cluster_file.broker_session_ms if self.is_silent or cluster_file.like_kafka else 0
+
+    def is_followed_by_restart(self, cluster_file: ClusterFile) -> bool:
+        """Whether the supervisor starts the killed processes again. The restart policy "always"
+        does not apply to a process that a command has shut down cleanly."""
+        if self.restart_after_ms is not None:
+            return True
+        return cluster_file.restart == "always" and self.signal == "KILL"
 
 
 class KillResult(msgspec.Struct, kw_only=True):
@@ -141,10 +148,10 @@ def execute_plan(
     if timeout_ms is None:
         timeout_ms = TIMEOUT_MS + plan.detection_delay_ms(cluster_file)
     try:
-        if plan.pauses_followers and plan.leader_of is not None:
+        if plan.pauses_followers and plan.selector.leader_of is not None:
             result.ahead = kill_leader_ahead_of_isr(
                 cluster=cluster_file.name,
-                partition=plan.leader_of,
+                partition=plan.selector.leader_of,
                 restart_after_ms=plan.restart_after_ms,
                 timeout_ms=timeout_ms,
                 on_step=on_step,
@@ -159,7 +166,7 @@ def execute_plan(
             runner = FailoverRunner(
                 connections.control, event_client, connections.bus_client, should_stop
             )
-            choose = partial(_choose_victims, plan, connections, random.Random(plan.seed))
+            choose = partial(plan.selector.resolve, connections, ALIVE, random.Random(plan.seed))
             for timeline in _repeat_kills(plan, timeout_ms, runner, choose, should_stop):
                 result.timelines.append(timeline)
                 on_step(timeline)
@@ -173,24 +180,6 @@ def execute_plan(
         result.error = error
     result.is_interrupted = should_stop()
     return result
-
-
-def _choose_victims(
-    plan: KillPlan, connections: ProcessConnections, rng: random.Random
-) -> list[int]:
-    victims = list(plan.ids)
-    if plan.seed is not None:
-        running = sorted(id for id in connections.ids_in_state("running", "paused") if id >= 0)
-        if not running:
-            raise UsageError(
-                f"no broker of cluster {connections.control.name} is running",
-                "--random chooses among running brokers",
-                "kcluster start-broker --all",
-            )
-        victims.append(rng.choice(running))
-    if plan.leader_of is not None:
-        victims.append(leader_of(plan.leader_of, connections.metadata_image()))
-    return list(dict.fromkeys(victims))
 
 
 def _repeat_kills(

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from kcluster.basics import clock
-from kcluster.cluster.operations.kill import KillPlan, KillResult
+from kcluster.cluster.operations.kill import KillResult
 from kcluster.supervisor_client.process_commands import process_names
 from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan
 from kcluster.tools.chaos.reports.report import LoadReport
@@ -18,14 +18,16 @@ POLL_S: Final = 0.02
 
 def kill_under_load(
     cluster: str,
-    plan: KillPlan,
+    is_followed_by_restart: bool,
     kill: Callable[[], KillResult],
     on_note: Callable[[str], None],
     is_over: Callable[[], bool],
     command: str,
 ) -> tuple[KillResult, LoadReport]:
     """Call `kill`, which kills brokers as planned, while a load writes and reads records. Return
-    its result and the load's report. `command` is the command line that repeats the run."""
+    its result and the load's report. `command` is the command line that repeats the run.
+
+    With `is_followed_by_restart`, the check waits until the killed brokers are back in sync."""
     load = CheckedLoad(LoadPlan(duration_s=None), cluster, command)
     load.prepare()
     load.start()
@@ -34,7 +36,7 @@ def kill_under_load(
     load.stop_writing()
     on_note("writing has ended; waiting for acknowledgements and until all replicas are in sync")
     killed = {id for timeline in result.timelines for id in timeline.victims if id >= 0}
-    down = sorted(killed) if plan.restart_after_ms is None else []
+    down = [] if is_followed_by_restart else sorted(killed)
     if down:
         load.notes.append(f"{process_names(down)} stayed down; try --restart-after 1s")
     load.stop_and_drain(down)

@@ -122,6 +122,7 @@ def test_all_commands_for_brokers_have_all_selectors() -> None:
             "--random",
             "--leader-of",
             "--followers-of",
+            "--coordinator-of",
         ):
             assert option in text, wording.name
 

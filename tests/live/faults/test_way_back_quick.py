@@ -16,7 +16,7 @@ MENDING_COMMANDS = {"start-broker", "restart-broker", "resume-broker"}
 GENERAL_OPTIONS = {"--cluster", "--output", "--quiet", "--timeout", "--wait", "--check"}
 CHOOSING_OPTIONS = {
     *("--all", "--random", "--seed", "--coordinator", "--leader-of", "--followers-of"),
-    *("--topic", "--partition", "--client-id", "--share", "--first"),
+    *("--coordinator-of", "--topic", "--partition", "--client-id", "--share", "--first"),
     *("--times", "--interval", "--for"),
 }
 """These options choose what a fault hits, how often and how long, but not what it does."""
