@@ -183,6 +183,9 @@ def consume(
         output_format = ConsumeFormat.JSONL
     if template is not None and template.isalpha():
         what = f"the format has no field such as %s, so each record is printed as {template!r}"
+        if group is not None or share is not None:
+            why = "the group would move past records that nobody has seen"
+            raise InvalidInput(what, why, "--format json")
         output.warning(f"{what}; --format json prints JSON lines")
     fields = None if template is None else parse_template(template)
     is_uncommitted = isolation_level is Isolation.READ_UNCOMMITTED

@@ -168,13 +168,13 @@ def produce(
     kcluster produce accounts -K : --transaction transfer
     """
     at = cluster_hint_options(cluster, bootstrap)
+    encoding = encodings.normalize_encoding(encoding)
+    if whole:
+        _check_whole_input(value, key_delimiter, input_format, encoding)
     if value is not None and file is not None:
         why = "the value is a single record, and each line of the file is one"
         hint = f"kcluster produce {topic} --file {shell_quote(str(file))}{at}"
         raise InvalidInput("a value and --file exclude each other", why, hint)
-    encoding = encodings.normalize_encoding(encoding)
-    if whole:
-        _check_whole_input(value, key_delimiter, input_format, encoding)
     checks_format = input_format is None
     input_format = input_format or InputFormat.LINES
     delimiter = _parse_delimiter(key_delimiter, key, input_format)
@@ -358,6 +358,7 @@ def _parse_delimiter(text: str | None, key: str | None, input_format: InputForma
     if text is None:
         return None
     why = ""
+    hint = "leave out -K"
     if key is not None:
         why = "-k sets the key of every record, and -K takes it from each line"
     elif input_format is InputFormat.JSONL:
@@ -365,8 +366,9 @@ def _parse_delimiter(text: str | None, key: str | None, input_format: InputForma
     delimiter = expand_escapes(text)
     if not delimiter or b"\n" in delimiter:
         why = "it must not be empty or contain a newline"
+        hint = "-K '\\t'"
     if why:
-        raise InvalidInput(f"-K {text!r} cannot be used here", why, "-K '\\t'").about(text)
+        raise InvalidInput(f"-K {text!r} cannot be used here", why, hint).about(text)
     return delimiter
 
 

@@ -155,8 +155,8 @@ class ConsumeSession:
         if self._count < offsets:
             output.note(
                 f"{pluralize(offsets, 'offset')} held {pluralize(self._count, 'record')}:"
-                f" --from -{self.position.value} also counts the offsets of transaction markers,"
-                " aborted records and records that compaction has removed"
+                " the other offsets belong to transaction markers, aborted records, or records that"
+                " compaction has removed"
             )
 
     def _print_idle_note_at_end(self, consumer: Consumer) -> None:

@@ -57,6 +57,8 @@ def read_whole(
     value = bytes(content)
     if is_json:
         value = decode_file(value, stream.name).encode()
+        if not value.strip():
+            raise InvalidInput(f"{stream.name} is empty", "--schema needs a JSON value")
     yield 1, value
 
 

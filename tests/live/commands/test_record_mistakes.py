@@ -225,6 +225,9 @@ def test_the_format_json_prints_json_lines(orders: str) -> None:
     lines = consume(orders, "--from", "start", "--format", "JSON").stdout.splitlines()
     assert sorted(json.loads(line)["value"] for line in lines) == ["0", "1", "2"]
     assert warnings(consume(orders, "--from", "start", "--format", "csv"))
+    refused = kcluster("consume", orders, "-c", "live", "-e", "-g", orders, "--format", "csv")
+    assert refused.returncode == 2
+    assert refused.stderr.endswith(f"-g {orders} --format json\n")
 
 
 def test_a_marker_among_the_last_offsets_is_named(orders: str, topic: str) -> None:
