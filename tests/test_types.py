@@ -53,7 +53,6 @@ cluster.wait_for_records(orders.partition(0), 1)
 cluster.own_admin
 cluster.wording
 cluster.forked
-admin.do
 print(cluster.status().health == "healthy")
 print(cluster.status().brokers[0].state == "up")
 print(admin.describe_group("billing").state == "stable")

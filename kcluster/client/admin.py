@@ -57,8 +57,8 @@ class Admin(AdminMethods, OldAdminAliases):
         self.close()
 
     @checked_and_shielded
-    def _do(self, operation: Operation[T], timeout_ms: int | None = None) -> T:
-        """Run an operation: a generator like those in `client_core/operations.py`."""
+    def do(self, operation: Operation[T], timeout_ms: int | None = None) -> T:
+        """Run an operation of your own: a generator like those in `client_core/operations.py`."""
         return self._run(self._run_operation(operation, timeout_ms))
 
     @checked_and_shielded
@@ -70,7 +70,7 @@ class Admin(AdminMethods, OldAdminAliases):
         The response may have any error. `operations.send_with_retries` retries after retriable
         errors."""
         broker_id = ANY if broker is None else cast("int", broker)
-        return self._do(ops.send_until_response(broker_id, request, version))
+        return self.do(ops.send_until_response(broker_id, request, version))
 
     def broker_ids(self) -> list[int]:
         """The ids of the brokers that are running."""

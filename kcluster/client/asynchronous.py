@@ -191,8 +191,8 @@ class AsyncAdmin(AsyncAdminMethods, OldAdminAliases):
         self.close()
 
     @checked_and_shielded
-    async def _do(self, operation: Operation[T], timeout_ms: int | None = None) -> T:
-        """Run an operation: a generator like those in `client_core/operations.py`."""
+    async def do(self, operation: Operation[T], timeout_ms: int | None = None) -> T:
+        """Run an operation of your own: a generator like those in `client_core/operations.py`."""
         return await self._run(self._run_operation(operation, timeout_ms))
 
     @checked_and_shielded
@@ -201,7 +201,7 @@ class AsyncAdmin(AsyncAdminMethods, OldAdminAliases):
     ) -> Any:
         """Send a request of Kafka's protocol, and return the response. `broker`: None for any."""
         broker_id = ANY if broker is None else cast("int", broker)
-        return await self._do(ops.send_until_response(broker_id, request, version))
+        return await self.do(ops.send_until_response(broker_id, request, version))
 
     async def broker_ids(self) -> list[int]:
         """The ids of the brokers that are running."""

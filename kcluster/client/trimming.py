@@ -53,7 +53,7 @@ def trim_partitions(
 ) -> dict[TopicPartition, int | ApiError]:
     """Delete the records before these offsets. Returns for each partition its new log start offset,
     or an error that says why it was not trimmed."""
-    results = admin._do(delete_records(before, timeout_ms), timeout_ms + RESPONSE_MS)
+    results = admin.do(delete_records(before, timeout_ms), timeout_ms + RESPONSE_MS)
     return {
         tp: ApiError(result.code, REASONS.get(result.code))
         if isinstance(result, ApiError)

@@ -144,7 +144,7 @@ class OldClassAttribute:
 
 
 class OldAdminAliases(_OldNameAliases):
-    _NEW_NAMES = {"do": "_do", "ids": "broker_ids", "led": "partitions_with_leader"}
+    _NEW_NAMES = {"ids": "broker_ids", "led": "partitions_with_leader"}
 
 
 class OldAsyncClusterAliases(_OldNameAliases):

@@ -202,7 +202,7 @@ class RegistryAccessControl:
         with self._admin_lock:
             if self._admin is None:
                 self._admin = Admin(cluster=self._cluster.name, timeout_ms=BROKER_S * 1000)
-            described_acls = self._admin._do(describe_acls_at(broker.state.id, acl_filter))
+            described_acls = self._admin.do(describe_acls_at(broker.state.id, acl_filter))
         acls = Acls()
         for acl in described_acls:
             acls.add(acl)

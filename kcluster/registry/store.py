@@ -182,7 +182,7 @@ class SchemaStore:
         try:
             if deadline.is_over:
                 raise _timeout_error()
-            return self._connect_admin(deadline)._do(operation, max(1, int(deadline.left_ms)))
+            return self._connect_admin(deadline).do(operation, max(1, int(deadline.left_ms)))
         except RegistryError:
             raise
         except ApiError as error:

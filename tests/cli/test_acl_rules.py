@@ -116,12 +116,12 @@ def test_a_cluster_with_the_most_acls_suggests_to_remove_some(
 ) -> None:
     context: Any = SimpleNamespace(image=SimpleNamespace(acls=set(range(count))))
 
-    def _do(operation: Any) -> Any:
+    def do(operation: Any) -> Any:
         with pytest.raises(StopIteration) as end:
             operation.send(create_acls.decide(context, next(operation).request, 3))
         return end.value.value
 
-    admin: Any = SimpleNamespace(_do=_do, describe_acls=lambda: context.image.acls)
+    admin: Any = SimpleNamespace(do=do, describe_acls=lambda: context.image.acls)
     rule = Acl(
         resource=Resource.TOPIC,
         pattern=Pattern.LITERAL,

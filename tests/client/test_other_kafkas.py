@@ -25,7 +25,7 @@ def test_a_group_that_cannot_be_described_is_shown_with_what_is_known(type: str)
     with cluster.admin() as admin:
         app, *others = admin.describe_groups()
         assert not admin.describe_group("app").are_members_known
-        descriptions = admin._do(group_operations.describe_listed_groups(admin.groups()))
+        descriptions = admin.do(group_operations.describe_listed_groups(admin.groups()))
     assert (app.state, app.are_members_known, app.partitions[0].lag) == ("Stable", False, 2)
     assert [len(description.members) for description in others] == [1, 1]
     assert [description.group for description in descriptions] == ["classic", "modern"]
@@ -61,7 +61,7 @@ def test_kafka_2_8_returns_the_offsets_of_many_groups() -> None:
     cluster.types = {f"g{number}": "classic" for number in range(150)}
     cluster.offsets = {f"g{number}": {ORDERS_0: (number, "")} for number in range(150)}
     with cluster.admin() as admin:
-        offsets = admin._do(group_operations.committed_offsets_by_group(admin.groups()))
+        offsets = admin.do(group_operations.committed_offsets_by_group(admin.groups()))
         assert admin.committed("none") == {}
     assert offsets == {f"g{number}": {ORDERS_0: number} for number in range(150)}
 

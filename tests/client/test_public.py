@@ -24,7 +24,7 @@ WITHOUT_CONSTRUCTOR = (client.Delivery, client.Transaction, client.AsyncTransact
 """Programs get these from a producer."""
 
 
-OLD_NAMES = {"after_fork_in_child", "beginnings", "do", "ends", "forked", "ids", "led", "placed"}
+OLD_NAMES = {"after_fork_in_child", "beginnings", "ends", "forked", "ids", "led", "placed"}
 """These are other names of methods."""
 
 

@@ -66,11 +66,11 @@ class KafkaWithSizes(FakeKafkaRelease):
 
     def totals(self) -> dict[str, TopicTotals]:
         with self.admin() as admin:
-            return admin._do(topic_totals(admin.topics()))
+            return admin.do(topic_totals(admin.topics()))
 
     def lags(self) -> dict[str, int | None]:
         with self.admin() as admin:
-            lags = admin._do(group_lags(admin.describe_groups(with_offsets=False)))
+            lags = admin.do(group_lags(admin.describe_groups(with_offsets=False)))
         return {name: lag.total for name, lag in lags.items()}
 
 

@@ -352,7 +352,7 @@ def test_an_editor_offers_only_what_the_reference_lists(cls: type) -> None:
     sections = [part for part in page.split("\n### ") if part.partition("\n")[0] in names]
     listed = set(re.findall(r"^(?:#### \w+\.|- `)(\w+)", "\n".join(sections), re.MULTILINE))
     assert public_members(cls).keys() <= listed
-    assert not public_members(cls).keys() & {"wording", "forked", "own_admin", "do", "begun"}
+    assert not public_members(cls).keys() & {"wording", "forked", "own_admin", "begun"}
 
 
 def test_kcluster_exports_what_a_cluster_returns_and_all_its_errors() -> None:

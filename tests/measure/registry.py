@@ -83,7 +83,7 @@ def text_of(number: int) -> str:
 def subjects(cluster: Cluster, count: int) -> dict[str, object]:
     cluster.reset()
     with Admin(cluster.bootstrap) as admin:
-        admin._do(topic.create_schemas_topic())
+        admin.do(topic.create_schemas_topic())
     with Producer(cluster.bootstrap) as producer:
         for number in range(1, count + 1):
             version = SchemaVersion(

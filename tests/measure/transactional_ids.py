@@ -104,7 +104,7 @@ def main() -> None:
         with timed("restart of all brokers"):
             cluster.kill(1, 2, 3)
             cluster.repair(timeout=LOAD_MS / 1000)
-            admin._do(describe_open_transactions(), LOAD_MS)
+            admin.do(describe_open_transactions(), LOAD_MS)
         last_id = f"orders-sink-{SUBTASKS - 1}-{count // SUBTASKS - 1}"
         assert admin.describe_transactions([last_id]), "the brokers have not loaded the ids"
         print(f"{(memory_bytes(cluster) - empty_bytes) // count} bytes for each id")
@@ -119,7 +119,7 @@ def main() -> None:
                     )
         with timed("failover"):
             cluster.kill(1)
-            admin._do(describe_open_transactions(), LOAD_MS)
+            admin.do(describe_open_transactions(), LOAD_MS)
 
 
 if __name__ == "__main__":

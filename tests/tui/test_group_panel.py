@@ -110,7 +110,7 @@ def test_groups_are_not_listed_while_a_group_coordinator_is_down(monkeypatch) ->
     view = View(name="dev", snapshot=group_examples.snapshot({offsets: 0}))
     admin = Mock()
     admin.groups.return_value = [GroupListing("billing", "Stable", "consumer", "classic", 1)]
-    admin._do.side_effect = [{"billing": {}}, [], {}, []]
+    admin.do.side_effect = [{"billing": {}}, [], {}, []]
     monkeypatch.setattr(View, "admin", lambda *_: admin)
     fetcher = GroupFetcher(view)
     assert not fetcher.fetch(["billing"]).unanswered

@@ -44,7 +44,7 @@ def lists(monkeypatch: pytest.MonkeyPatch, cost_s: float, seconds: float) -> tup
         def groups(self) -> list[GroupListing]:
             return group_listings
 
-        def _do(self, operation: Collection[Any]) -> Collection[Any]:
+        def do(self, operation: Collection[Any]) -> Collection[Any]:
             clock.used_s += clock.cost_s * len(operation)
             return operation
 
@@ -101,7 +101,7 @@ def test_a_commit_that_is_newer_than_the_snapshot_gets_a_newer_log_end(monkeypat
     committed = view.partitions[0].leader_replica.high_watermark + 50
     admin = Mock()
     admin.groups.return_value = [GroupListing("billing", "Stable", "consumer", "classic", 1)]
-    admin._do.side_effect = [{"billing": {tp: committed}}, []]
+    admin.do.side_effect = [{"billing": {tp: committed}}, []]
     admin.offsets.return_value = {tp: Offset(committed + 7, timestamp=-1, leader=1)}
     monkeypatch.setattr(View, "admin", lambda *_: admin)
     watch = GroupWatch()

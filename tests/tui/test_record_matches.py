@@ -34,7 +34,7 @@ def search(topic: Topic, matches: RecordMatches, without: int = -1) -> list[int]
         if (read := matches.next_read(follows=True)) is None:
             return [row.record.timestamp for row in matches.rows]
         matches.apply_read(
-            read, topic._do(read_ranges("t", read.ranges, search=RecordSearch(["hit"])))
+            read, topic.do(read_ranges("t", read.ranges, search=RecordSearch(["hit"])))
         )
         assert len(matches.rows) <= record_matches.ROWS_MAX
     raise AssertionError("the search reads without end")

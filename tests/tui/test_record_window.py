@@ -47,7 +47,7 @@ class Reader:
             read = self.window.next_read(self.logs, at, len(rows) - 1 - at)
             if read is None:
                 return
-            if not self.window.apply_read(read, self.topic._do(read_ranges("t", read.ranges))):
+            if not self.window.apply_read(read, self.topic.do(read_ranges("t", read.ranges))):
                 return
         raise AssertionError("the window reads without end")
 

@@ -183,7 +183,7 @@ def add(
 
 
 def _create_acls(admin: Admin, rules: Sequence[Acl], hint_options: str) -> None:
-    errors = admin._do(try_create_acls(rules))
+    errors = admin.do(try_create_acls(rules))
     for rule in rules:
         if error := errors.get(rule):
             # A cluster that has reached its limit of ACLs responds with the same code as for an

@@ -52,7 +52,7 @@ def elect_leaders(
     with open_local_admin(cluster, "no leader was elected", "kcluster status") as admin:
         partitions = find_partitions(admin, names) if names else None
         election = operations.elect_leaders(partitions, unclean=unclean, timeout_ms=timeout_ms)
-        elections = admin._do(election, timeout_ms + RESPONSE_MS)
+        elections = admin.do(election, timeout_ms + RESPONSE_MS)
     rows = []
     for result in elections:
         outcome = RESULTS.get(result.error, result.error)

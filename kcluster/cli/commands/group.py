@@ -98,7 +98,7 @@ def ls(
     """
     with open_group_or_txn_admin(cluster, bootstrap) as admin:
         groups = admin.describe_groups(with_offsets=False)
-        lags = admin._do(group_lags(groups))
+        lags = admin.do(group_lags(groups))
     rows = [
         {
             "group": group.group,
@@ -183,7 +183,7 @@ def describe(
     """
     with open_group_or_txn_admin(cluster, bootstrap) as admin:
         descriptions = _describe_groups(admin, names, cluster_hint_options(cluster, bootstrap))
-        lags = admin._do(group_lags(descriptions))
+        lags = admin.do(group_lags(descriptions))
         only_markers = {group.group: _find_marker_lag(admin, group) for group in descriptions}
     fields = [
         asdict(group) | {"only_markers": partitions_json(only_markers[group.group])}
@@ -212,7 +212,7 @@ def _find_marker_lag(admin: Admin, group: Group) -> list[TopicPartition]:
     if group.type == SHARE:
         return []  # The lag of a share group counts records, and is no range of offsets.
     try:
-        return admin._do(partitions_with_only_markers(group.partitions), MARKERS_MS)
+        return admin.do(partitions_with_only_markers(group.partitions), MARKERS_MS)
     except KclusterError:
         return []
 
@@ -573,7 +573,7 @@ def delete(
     """
     with open_group_or_txn_admin(cluster, bootstrap) as admin:
         names = list(dict.fromkeys(names))
-        errors = admin._do(try_delete_groups(names))
+        errors = admin.do(try_delete_groups(names))
         deleted = [name for name in names if name not in errors]
         for name in deleted:
             output.success(f"group {name} deleted")

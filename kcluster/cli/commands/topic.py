@@ -160,7 +160,7 @@ def ls(
     """
     with open_admin(cluster, bootstrap) as admin:
         topics = admin.topics(internal=internal)
-        totals = admin._do(topic_totals(topics))
+        totals = admin.do(topic_totals(topics))
         counts = ReplicaCounts(admin)
     rows = [
         {
@@ -400,7 +400,7 @@ def delete(
         names = list(dict.fromkeys(names))
         what = f"topic {names[0]} was" if len(names) == 1 else "the topics were"
         with explain_errors(f"{what} not deleted", f"kcluster topic ls{at}"):
-            errors = admin._do(try_delete_topics(names))
+            errors = admin.do(try_delete_topics(names))
         for name in names:
             if name not in errors:
                 output.success(f"topic {name} deleted")

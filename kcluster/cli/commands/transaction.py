@@ -83,7 +83,7 @@ def ls(
         if transactions is None:
             if not only_open:
                 _report_too_many_ids(output_format, cluster_hint_options(cluster, bootstrap))
-            transactions = admin._do(describe_open_transactions())
+            transactions = admin.do(describe_open_transactions())
         hanging = [txn for txn in admin.open_transactions() if txn.transaction is None]
     transactions.sort(key=lambda txn: (not txn.is_open, txn.started_ms or 0))
     now_ms = _now_ms()

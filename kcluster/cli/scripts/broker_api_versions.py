@@ -27,7 +27,7 @@ def run(arguments: Arguments) -> int:
 
 def _describe_broker(admin: Admin, broker: Broker) -> str:
     try:
-        apis = admin._do(operations.api_versions(broker.id), BROKER_TIMEOUT_MS)
+        apis = admin.do(operations.api_versions(broker.id), BROKER_TIMEOUT_MS)
     except ApiError as error:
         return f"ERROR: {error}"
     return "(\n" + ",\n".join(f"\t{_describe_api(api)}" for api in apis) + "\n)"

@@ -187,7 +187,7 @@ def _describe(admin: Admin, arguments: Arguments) -> None:
 
 def _delete(admin: Admin, arguments: Arguments) -> None:
     names = _chosen_names(admin, arguments)
-    errors = admin._do(try_delete_groups(names))
+    errors = admin.do(try_delete_groups(names))
     deleted = ", ".join(f"'{name}'" for name in names if name not in errors)
     if not errors:
         output.print_line(f"Deletion of requested consumer groups ({deleted}) was successful.")

@@ -105,7 +105,7 @@ def delete_offsets(admin: Admin, arguments: Arguments) -> None:
         except ApiError as error:
             topic_errors[TopicPartition(topic, -1)] = error
     try:
-        errors = admin._do(try_delete_offsets(group, set(partitions)))
+        errors = admin.do(try_delete_offsets(group, set(partitions)))
     except ApiError as error:
         errors = dict.fromkeys(partitions, error)
         tables.print_failure(tables.explain(error))
@@ -203,7 +203,7 @@ def _plan_reset(
 
 def _committed(admin: Admin, group: str) -> Offsets:
     """Unlike `Admin.committed`, this never returns the start offsets of a share group."""
-    fetched = admin._do(fetch_group_offsets(group))
+    fetched = admin.do(fetch_group_offsets(group))
     for tp, part in fetched.items():
         raise_for_error(part.error_code, None, f"the offset of group {group} in {tp}")
     return {tp: part.committed_offset for tp, part in fetched.items()}

@@ -86,7 +86,7 @@ def print_listings(listings: Sequence[GroupListing], *, with_type: bool, with_st
 
 def print_offsets(admin: Admin, group: Group, *, is_verbose: bool) -> None:
     """Print a row for each partition that is assigned or has a committed offset."""
-    fetched = admin._do(fetch_group_offsets(group.group))
+    fetched = admin.do(fetch_group_offsets(group.group))
     committed = {tp: part for tp, part in fetched.items() if not part.error_code}
     for tp in sorted(fetched.keys() - committed.keys()):
         output.warning(f"the offset in {tp} is unknown: {ErrorCode(fetched[tp].error_code).name}")

@@ -177,7 +177,7 @@ def _describe(admin: Admin, arguments: Arguments) -> None:
     reassignments = _reassignments(admin)
     # Kafka's script asks for the eligible leaders only by the names of topics.
     names = [] if arguments.has("--topic-id") else [topic.name for topic in topics]
-    eligible = admin._do(replica_operations.eligible_leaders(names))
+    eligible = admin.do(replica_operations.eligible_leaders(names))
     for topic in topics:
         configs = admin.configs(topic.name)
         values = {config.name: config.value for config in configs}

@@ -208,7 +208,7 @@ class Reassigner:
 
         alter = replica_operations.try_alter_partition_reassignments
         failure = "no partition was reassigned"
-        errors = self._call_admin(lambda admin: admin._do(alter(targets)), failure)
+        errors = self._call_admin(lambda admin: admin.do(alter(targets)), failure)
         return [
             RefusedReassignment(*tp, error.code.name, error.message or "")
             for tp, error in errors.items()
@@ -329,7 +329,7 @@ class Reassigner:
         from kcluster.client_core.throttle_operations import alter_replication_throttles  # noqa: PLC0415
 
         failure = "the throttle was not changed"
-        self._call_admin(lambda admin: admin._do(alter_replication_throttles(configs)), failure)
+        self._call_admin(lambda admin: admin.do(alter_replication_throttles(configs)), failure)
 
     def throttle_config_names(self) -> dict[str, dict[str, None]]:
         """Return the throttle configs that are set for each topic, and under the key "" the configs

@@ -51,7 +51,7 @@ def broker_addresses(admin: Admin) -> list[Address]:
 def wait_for_leaders(admin: Admin, topic: str, partitions: int) -> dict[int, Address]:
     """Wait until each partition has all its replicas in sync, and a leader that serves it. Returns
     the address of each leader. Raises ApiError when that takes too long."""
-    addresses = admin._do(_await_in_sync(topic, partitions), LEADERS_MS)
+    addresses = admin.do(_await_in_sync(topic, partitions), LEADERS_MS)
     # Kafka names a new leader in Metadata before the leader has opened its log, and a benchmark
     # does not repeat a refused batch.
     admin.offsets([TopicPartition(topic, index) for index in range(partitions)])

@@ -31,7 +31,7 @@ def write_acls(target: Admin, acls: list[Acl]) -> list[str]:
     return [
         f"the target refuses an ACL of {acl.principal} for {acl.name}: {error}"
         for begin in range(0, len(acls), AT_ONCE)
-        for acl, error in target._do(try_create_acls(acls[begin : begin + AT_ONCE])).items()
+        for acl, error in target.do(try_create_acls(acls[begin : begin + AT_ONCE])).items()
     ]
 
 
@@ -43,5 +43,5 @@ def missing_users(source: Admin, target: Admin, acls: list[Acl]) -> list[str]:
 
 def _scram_users(admin: Admin) -> set[str]:
     with contextlib.suppress(KclusterError):  # cloud services do not have this request
-        return set(admin._do(describe_user_scram_credentials(), USERS_MS))
+        return set(admin.do(describe_user_scram_credentials(), USERS_MS))
     return set()

@@ -54,7 +54,7 @@ def read_group_offsets(source: Admin, topics: Container[str]) -> dict[str, Sourc
 
     Raises ApiError when this user may describe none of the listed groups."""
     listings = [group for group in source.groups() if group.group != GROUP and group.type != SHARE]
-    fetched = source._do(fetch_offsets_of_groups(listings))
+    fetched = source.do(fetch_offsets_of_groups(listings))
     selected_groups = {}
     denials = []
     for listing in listings:
@@ -64,7 +64,7 @@ def read_group_offsets(source: Admin, topics: Container[str]) -> dict[str, Sourc
             if parts is None or any(part.error_code for part in parts.values()):
                 # A separate request for the group finds a coordinator that has moved, and waits
                 # while the coordinator loads.
-                parts = source._do(fetch_group_offsets(listing.group))
+                parts = source.do(fetch_group_offsets(listing.group))
         except ApiError as error:
             parts = {}
             if error.code in DENIALS:
@@ -98,7 +98,7 @@ def find_share_groups(source: Admin, topics: Container[str]) -> list[str]:
     accepted.
     """
     listings = [group for group in source.groups() if group.type == SHARE]
-    starts = source._do(share_start_offsets(listings))
+    starts = source.do(share_start_offsets(listings))
     return [
         group.group
         for group in listings
@@ -147,7 +147,7 @@ def _commit_if_ahead(
     """
     due = dict(target_offsets)
     further = []
-    for tp, present in target._do(fetch_group_offsets(result.name)).items():
+    for tp, present in target.do(fetch_group_offsets(result.name)).items():
         if tp not in target_offsets:
             continue
         # Without the present offset, a commit could move the group back.

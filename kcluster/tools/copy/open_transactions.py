@@ -35,7 +35,7 @@ def describe_open_transactions(
     transactions_by_start = {}
     # The user may lack the ACLs, or Kafka may lack the requests.
     with contextlib.suppress(ApiError):
-        for entry in admin._do(open_transactions(first_offsets), NAMES_MS):
+        for entry in admin.do(open_transactions(first_offsets), NAMES_MS):
             transactions_by_start[
                 TopicPartition(entry.topic, entry.partition), entry.first_offset
             ] = entry

@@ -278,10 +278,10 @@ class TargetTopics:
 
     def _validate_creation(self, plan: TopicPlan, values: Values) -> CreatedTopic:
         topic = NewTopic(plan.name, plan.partitions, plan.replicas, values)
-        return self._target._do(ops.create_topics([topic], validate_only=True))[0]
+        return self._target.do(ops.create_topics([topic], validate_only=True))[0]
 
     def _validate_change(self, plan: TopicPlan, values: Values) -> None:
-        self._target._do(ops.alter_configs(plan.name, values, validate_only=True))
+        self._target.do(ops.alter_configs(plan.name, values, validate_only=True))
 
     # --- writing
 
@@ -294,14 +294,14 @@ class TargetTopics:
             self._target.alter_configs(plan.name, configs)
         if 0 < plan.partitions_before < plan.partitions:
             self._target.add_partitions(plan.name, plan.partitions)
-        self._target._do(_wait_for_leaders(plan))
+        self._target.do(_wait_for_leaders(plan))
 
     def grow_topic(self, plan: TopicPlan, count: int) -> None:
         """Add partitions to the target's topic until it has `count`, as in the source."""
         if len(self._target.topics([plan.name])[0].partitions) < count:
             self._target.add_partitions(plan.name, count)
         plan.partitions = count
-        self._target._do(_wait_for_leaders(plan))
+        self._target.do(_wait_for_leaders(plan))
 
     def apply_final_configs(self, plan: TopicPlan) -> tuple[list[str], str]:
         """Give the target's topic its final settings. The cleanup policy and retention are set only
@@ -365,7 +365,7 @@ class TargetTopics:
 
         if not wanted_configs.keys().isdisjoint(CLEANUP_DEFAULTS):
             try:
-                self._target._do(await_visible_configs(), SHOWN_MS)
+                self._target.do(await_visible_configs(), SHOWN_MS)
             except ApiError as error:
                 if not lacking:
                     _raise_if_temporary(error)

@@ -79,19 +79,19 @@ class GroupFetcher:
             if item.group in shown_groups or item.group not in listed_names
         ]
         listings_to_fetch = self._listings if is_whole else listings_to_describe
-        committed = admin._do(ops.committed_offsets_by_group(listings_to_fetch))
+        committed = admin.do(ops.committed_offsets_by_group(listings_to_fetch))
         self._committed = ({} if is_whole else self._committed) | committed
         marker_lags = self._find_marker_lags(admin, shown_groups)
         shared = [listing for listing in listings_to_fetch if listing.type == results.SHARE]
         unfinished = {}
-        for name, starts in (admin._do(ops.share_start_offsets(shared)) if shared else {}).items():
+        for name, starts in (admin.do(ops.share_start_offsets(shared)) if shared else {}).items():
             committed[name] = {tp: at for tp, (at, _) in starts.items() if at is not None}
             unfinished[name] = {tp: lag for tp, (_, lag) in starts.items() if lag is not None}
         unanswered = [item.group for item in listings_to_fetch if item.group not in committed]
         if unanswered:
             self._list_at = 0.0  # Their group coordinator may have moved.
         ends = self._fetch_passed_ends(admin, committed)
-        descriptions = admin._do(ops.describe_listed_groups(listings_to_describe))
+        descriptions = admin.do(ops.describe_listed_groups(listings_to_describe))
         in_flight = self._fetch_in_flight_records(
             [item.group for item in shared if item.group in shown_groups]
         )

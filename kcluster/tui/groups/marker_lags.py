@@ -41,7 +41,7 @@ class MarkerLags:
             committed = {tp: lag.start for tp, lag in due.items()}
             sample = OffsetSample(at_ms=0, committed=committed, ends=ends, starts={})
             with contextlib.suppress(ApiError):  # The next call tries again.
-                found = admin._do(partitions_with_only_markers(map(sample.row_of, due)), READ_MS)
+                found = admin.do(partitions_with_only_markers(map(sample.row_of, due)), READ_MS)
                 known |= {lag: tp in found for tp, lag in due.items()}
         self._has_only_markers = known
         return {lag for lag in lags if known[lag]}

@@ -199,7 +199,7 @@ def fetch_full_record(
     def read_record() -> RecordRow | None:
         with host.view.admin() as admin:
             reading = read_ranges(topic, [fetch_range], is_whole=True, decode=decode)
-            [part] = admin._do(reading, READ_MS)
+            [part] = admin.do(reading, READ_MS)
         return part.rows[0] if part.rows else None
 
     def on_record(whole_row: RecordRow | None) -> None:

@@ -165,7 +165,7 @@ class RecordListPage(ListPage[RecordRow]):
             reading = read_ranges(
                 self._topic, read.ranges, search=self._search, decode=self._decode
             )
-            parts = self._connections.admin()._do(reading, READ_MS)
+            parts = self._connections.admin().do(reading, READ_MS)
             errors = {part.error for part in parts}
             if ErrorCode.TOPIC_AUTHORIZATION_FAILED in errors:
                 self._is_denied = True

@@ -37,7 +37,7 @@ class Deleting(FakeAdminCluster):
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> Deleting:
     cluster = Deleting()
-    admin = SimpleNamespace(_do=lambda operation: run(cluster, operation), topics=lambda **_: [])
+    admin = SimpleNamespace(do=lambda operation: run(cluster, operation), topics=lambda **_: [])
     monkeypatch.setattr(topic, "open_admin", lambda *_: nullcontext(admin))
     return cluster
 

@@ -32,7 +32,7 @@ def codes(monkeypatch: pytest.MonkeyPatch) -> list[ErrorCode]:
     """The error codes of the responses that brokers will send, in order."""
     codes: list[ErrorCode] = []
 
-    def _do(operation: Operation[Any]) -> Any:
+    def do(operation: Operation[Any]) -> Any:
         """Respond to the first request. An operation that would repeat it times out."""
         request = next(operation).request
         code = codes.pop(0)
@@ -48,7 +48,7 @@ def codes(monkeypatch: pytest.MonkeyPatch) -> list[ErrorCode]:
         raise ApiError(ErrorCode.REQUEST_TIMED_OUT)
 
     admin = nullcontext(
-        SimpleNamespace(_do=_do, unregister_broker=lambda broker: _do(unregister_broker(broker)))
+        SimpleNamespace(do=do, unregister_broker=lambda broker: do(unregister_broker(broker)))
     )
     monkeypatch.setattr("kcluster.client.admin.Admin", lambda *_, **__: admin)
     monkeypatch.setattr("kcluster.client.transport.connect.connect_over_bus", lambda control: None)

@@ -47,7 +47,7 @@ def admin(cluster: LiveCluster) -> Iterator[Admin]:
     with Admin(cluster.bootstrap) as opened:
         yield opened
         cluster.heal()
-        opened._do(operations.try_delete_topics([TOPIC]))
+        opened.do(operations.try_delete_topics([TOPIC]))
 
 
 @pytest.fixture
@@ -128,12 +128,12 @@ def test_a_write_that_arrives_after_a_later_decision_is_not_appended(
     late = SchemasTopic()
     position = SchemasTopicPosition()
     for _ in range(2):
-        position = admin._do(late.read(position)).position
+        position = admin.do(late.read(position)).position
     assert register(one, "B") == {"id": 2}
     same_id = encode_record(SchemaVersion(subject="late", version=1, id=2, schema='"long"'))
     # The broker takes a batch with as many records for a repetition, and refuses any other.
-    assert admin._do(late.append(position, [same_id] * 2, 0)) == position.offset
-    assert admin._do(late.append(position, [same_id], 0)) is None
+    assert admin.do(late.append(position, [same_id] * 2, 0)) == position.offset
+    assert admin.do(late.append(position, [same_id], 0)) is None
     assert one("GET /subjects") == ["A", "B"]
 
 

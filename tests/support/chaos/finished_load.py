@@ -147,7 +147,7 @@ class MadeUpLoad:
             is_read_again=True,
             is_settled=self.is_drained and all(end.is_in_sync for end in self.ends),
         )
-        admin = None if is_local else cast(Admin, SimpleNamespace(_do=self._run_fetch))
+        admin = None if is_local else cast(Admin, SimpleNamespace(do=self._run_fetch))
         return check_load(finished, admin, last_ms=NOON_MS + 2_000, has_program=False)
 
     def _batches(self, broker: int, partition: int) -> list[bytes]:
@@ -174,7 +174,7 @@ class MadeUpLoad:
         (self.directory / "logs" / "events.jsonl").write_bytes(b"".join(lines))
 
     def _run_fetch(self, operation: Operation[Any]) -> Any:
-        """Run an operation with one Fetch, as `Admin._do` does. The response has one batch."""
+        """Run an operation with one Fetch, as `Admin.do` does. The response has one batch."""
         [call] = cast(list[Any], next(operation))
         [wanted] = call.request.topics[0].partitions
         batches = self._batches(call.broker, wanted.partition)

@@ -133,7 +133,7 @@ class ScriptedLoad(MadeUpLoad):
 
 class _Admin(contextlib.AbstractContextManager["_Admin"]):
     def __init__(self, do: Callable[..., Any]) -> None:
-        self._do = do
+        self.do = do
 
     def __exit__(self, *exception: object) -> None:
         pass

@@ -33,7 +33,7 @@ def idle_groups(stage: Stage) -> None:
 
 
 def send(stage: Stage, request):
-    return stage.admin._do(send_to_coordinator(GROUPS, request.group_id, request))[0]
+    return stage.admin.do(send_to_coordinator(GROUPS, request.group_id, request))[0]
 
 
 def classic_member(

@@ -108,8 +108,8 @@ class Topic:
             for index, log in enumerate(self.logs)
         ]
 
-    def _do(self, operation: Operation[Any], timeout_ms: int | None = None) -> Any:
-        """Run an operation to its end, as `Admin._do` does."""
+    def do(self, operation: Operation[Any], timeout_ms: int | None = None) -> Any:
+        """Run an operation to its end, as `Admin.do` does."""
         responses = None
         try:
             while True:

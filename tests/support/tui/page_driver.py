@@ -41,7 +41,7 @@ class Screen:
 
         class MadeUpAdmin:
             def __init__(self, *_: object, **__: object) -> None:
-                self._do = topic._do
+                self.do = topic.do
                 self.close = topic.close
                 self._driver = SimpleNamespace()
 

@@ -88,7 +88,7 @@ class Cluster:
         self.own = {name: value for name, value in own_configs.items() if name not in removed}
         self.history.append(self.defaults | self.own)
 
-    def _do(self, operation: Any, _timeout_ms: int = 0) -> Any:
+    def do(self, operation: Any, _timeout_ms: int = 0) -> Any:
         try:
             step = next(operation)
             if not isinstance(step.request, MetadataRequest):

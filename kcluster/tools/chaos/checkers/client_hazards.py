@@ -209,7 +209,7 @@ def _read_keys(
     skipped, because librdkafka gives them a random partition."""
     reader = BatchReader()
     while offset < end and clock.monotonic() < deadline:
-        batches = admin._do(reader.read(FetchPosition(tp, offset))).batches
+        batches = admin.do(reader.read(FetchPosition(tp, offset))).batches
         if not batches:
             return
         for batch in batches:

@@ -138,7 +138,7 @@ def read_from_broker(
     while offset < end_offset:
         fetch_spec = PartitionFetchSpec(broker, FetchPosition(tp, offset))
         try:
-            [fetched] = admin._do(fetch([fetch_spec], FETCH_MS))
+            [fetched] = admin.do(fetch([fetch_spec], FETCH_MS))
         except ApiError as error:
             fetched = PartitionFetchResult(error=error.code)
         for batch in fetched.batches:

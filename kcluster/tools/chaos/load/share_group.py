@@ -69,7 +69,7 @@ class LoadShareGroup:
 
     def _read_start_offsets(self, admin: Admin) -> StartOffsets:
         try:
-            return admin._do(fetch_start_offsets(self.name))
+            return admin.do(fetch_start_offsets(self.name))
         except ApiError as error:
             if error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
                 raise

@@ -49,7 +49,7 @@ class LoadTopic:
         """Create the topic if it does not exist, with `min.insync.replicas` one below its
         replication factor. Returns its number of partitions. Raises UsageError if that fails."""
         try:
-            described = admin._do(ops.fetch_metadata([self.name]), METADATA_MS)
+            described = admin.do(ops.fetch_metadata([self.name]), METADATA_MS)
         except ApiError as error:
             if error.code is not ErrorCode.REQUEST_TIMED_OUT:
                 raise
@@ -81,7 +81,7 @@ class LoadTopic:
         tps = [TopicPartition(self.name, number) for number in range(partitions)]
         for _ in clock.attempts_within(READY_MS / 1000, AGAIN_S):
             try:
-                return [end.offset for end in admin._do(ops.offsets(tps), READY_MS).values()]
+                return [end.offset for end in admin.do(ops.offsets(tps), READY_MS).values()]
             except ApiError as error:
                 why = error.with_code
                 # A broker may not know a new topic yet, and `ops.offsets` reports that at once.
@@ -92,7 +92,7 @@ class LoadTopic:
     def partition_states(self, admin: Admin) -> list[Partition]:
         """The partitions of the topic, by number; empty if no broker describes them."""
         try:
-            [topic] = admin._do(ops.topics([self.name]), METADATA_MS)
+            [topic] = admin.do(ops.topics([self.name]), METADATA_MS)
         except KclusterError:
             return []
         return topic.partitions
@@ -109,7 +109,7 @@ class LoadTopic:
         disagreeing = []
         for broker in sorted(brokers):
             with contextlib.suppress(KclusterError):
-                partitions = admin._do(ops.partitions_known_to(broker, self.name), self.broker_ms)
+                partitions = admin.do(ops.partitions_known_to(broker, self.name), self.broker_ms)
                 if {state.index: state.leader_epoch for state in partitions} != epochs:
                     disagreeing.append(broker)
         return disagreeing
@@ -125,7 +125,7 @@ class LoadTopic:
             led = [state.index for state in states if state.leader == leader]
             tps = [TopicPartition(self.name, index) for index in led]
             with contextlib.suppress(ApiError):
-                starts = admin._do(ops.offsets(tps, ops.EARLIEST), self.broker_ms)
-                ends = admin._do(ops.offsets(tps), self.broker_ms)
+                starts = admin.do(ops.offsets(tps, ops.EARLIEST), self.broker_ms)
+                ends = admin.do(ops.offsets(tps), self.broker_ms)
                 bounds |= {tp.partition: (starts[tp].offset, ends[tp].offset) for tp in tps}
         return bounds

@@ -70,8 +70,8 @@ class Broker:
         self._responses = list(responses)
         self.offsets: list[int] = []
 
-    def _do(self, operation: Operation[Any]) -> Any:
-        """Run an operation with one Fetch, as `Admin._do` does."""
+    def do(self, operation: Operation[Any]) -> Any:
+        """Run an operation with one Fetch, as `Admin.do` does."""
         asks = next(operation)
         assert isinstance(asks, list)
         with pytest.raises(StopIteration) as end:

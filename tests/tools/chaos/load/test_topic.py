@@ -13,7 +13,7 @@ NEW = [Partition(0, 2, 1, [1, 2, 3], [2, 3])]
 class Admin:
     """Broker 1 was cut off, broker 2 knows the new leader, and broker 3 does not respond."""
 
-    def _do(self, operation, timeout_ms):
+    def do(self, operation, timeout_ms):
         partitions = {1: OLD, 2: NEW}.get(next(operation).broker)
         if partitions is None:
             raise ApiError(ErrorCode.REQUEST_TIMED_OUT)
