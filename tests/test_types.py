@@ -22,7 +22,7 @@ PREAMBLE = """\
 import re
 
 import kcluster
-from kcluster import Admin, AsyncCluster, Cluster, Consumer, NewTopic, Producer, Topic
+from kcluster import Admin, AsyncCluster, Cluster, Consumer, NewTopic, Producer, Topic, client
 
 
 async def use(
@@ -37,12 +37,12 @@ from kcluster.client import Prodcer
 from kcluster.cluster import Topics
 kcluster.Consumr
 cluster.producer(akcs="all")
-cluster.producer(acks="every")
+cluster.producer(acks=None)
 cluster.producer(compression_type="zip")
 cluster.consumer("orders", groupid="billing")
 cluster.consumer("orders", auto_offset_reset="beginning")
-cluster.consumer("orders", isolation_level="committed")
-cluster.share_consumer("jobs", group_id="workers", acknowledgement="manual")
+cluster.consumer("orders", isolation_level=1)
+cluster.share_consumer("jobs", group_id="workers", acknowledgement=True)
 cluster.admin(timeout="5")
 cluster.topic("orders", num_partitions="3")
 cluster.copy(source="dev", lats=10)
@@ -50,9 +50,6 @@ cluster.kill(leader="orders-0")
 cluster.kill(orders)
 cluster.wait_for_group(orders)
 cluster.wait_for_records(orders.partition(0), 1)
-cluster.own_admin
-cluster.wording
-cluster.forked
 print(cluster.status().health == "healthy")
 print(cluster.status().brokers[0].state == "up")
 print(admin.describe_group("billing").state == "stable")
@@ -92,6 +89,17 @@ admin.offsets(admin.topics(orders)[0].partitions)
 assert cluster.status().health == "ok"
 await (await same.topic("orders", num_partitions=3)).records(order="offset")
 AsyncCluster(3, tls=True)
+cluster.wait_for_group(group="billing")
+await same.wait_for_no_lag(group="billing")
+cluster.restore(snapshot="monday")
+admin.commit(group="billing", offsets=consumer.positions())
+from kcluster.client import Consumed, Partition
+described: client.Topic = admin.topics()[0]
+print(admin.do, admin.ids(), consumer.ends, cluster.own_admin, cluster.wording, cluster.forked)
+cluster.producer(acks=int(input()), compression=input())
+cluster.consumer("orders", isolation_level=input(), group_protocol=input())
+cluster.share_consumer("jobs", group="workers", acknowledgement=input())
+orders.records(isolation_level=input())
 """
 
 WITHOUT_OUR_API = ("screenshots", "spark")

@@ -130,6 +130,26 @@ if TYPE_CHECKING:
     from kcluster.wire.records.batches import Record as Record
     from kcluster.wire.records.compression import Compression as Compression
 
+    # At run time, `NEW_CLASS_NAMES` has these old names.
+    Acknowledged = AcknowledgeResult
+    Acquired = AcquiredRecord
+    Arrived = ResponseReceived
+    Ask = SendRequest
+    Assigned = PartitionsAssigned
+    Consumed = ConsumerRecord
+    Delivered = DeliveredBatch
+    Failed = FailedBatch
+    From = OffsetSpec
+    Lost = ConnectionLost
+    Outcome = AcknowledgeOutcome
+    Partition = PartitionDescription
+    Patience = Timeouts
+    Place = OffsetSpecType
+    Progress = ReadProgress
+    Revoked = PartitionsRevoked
+    Start = StartOperation
+    Topic = TopicDescription
+
 _NAMES: Final = {
     "client.admin": "Admin",
     "client.async_share_consumer": "AsyncShareConsumer",

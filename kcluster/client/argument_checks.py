@@ -44,7 +44,7 @@ from kcluster.client_core import argument_types
 from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.client_core.results import NewTopic
 from kcluster.errors import ArgumentError
-from kcluster.old_names.renamed import NEW_NAMES, rename_old_arguments
+from kcluster.old_names.renamed import NEW_NAMES, REQUIRED, rename_old_arguments
 from kcluster.wire import acl
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -347,6 +347,8 @@ class ArgumentChecker:
         self._rest = ""
         """The name of the parameter that takes any number of values (`*names`), or ""."""
         self._old_names: frozenset[str] = frozenset()
+        self._required: list[str] = []
+        """Names of the parameters whose default is `REQUIRED`."""
 
     def convert_all(
         self, args: tuple[Any, ...], kwargs: dict[str, Any]
@@ -374,6 +376,9 @@ class ArgumentChecker:
                 )
             converted += values
         keywords = {name: self._convert_argument(name, value) for name, value in kwargs.items()}
+        for name in self._required:
+            if name not in keywords and name not in self._positional[: len(args)]:
+                raise ArgumentError(f"{self.name} needs the argument {name}")
         if "timeout" in keywords and "timeout_ms" in self._kinds:
             self._move_timeout(converted, keywords)
         return converted, keywords
@@ -452,6 +457,7 @@ class ArgumentChecker:
             kinds[parameter.name] = _converter_for(hint)
         self._positional = positional
         self._old_names = frozenset(old_names)
+        self._required = [each.name for each in parameters if each.default is REQUIRED]
         self._kinds = kinds
 
 

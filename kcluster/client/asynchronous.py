@@ -26,7 +26,7 @@ import time
 from collections.abc import AsyncIterator, Callable
 from typing import Any, TypeVar, cast
 
-from kcluster.client.consumer_base import LOOP_RECORDS, POLL_MS
+from kcluster.client.consumer_base import poll_for_loop
 from kcluster.client.generated.async_admin import AsyncAdminMethods
 from kcluster.client.generated.async_consumer import AsyncConsumerMethods
 from kcluster.client.generated.async_producer import AsyncProducerMethods
@@ -72,7 +72,9 @@ class AsyncProducer(AsyncProducerMethods):
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         try:
             if kind is None:
-                await self._run(self._deliver_all())
+                # The `flush` of a subclass may send records of its own, and may return None.
+                has_timed_out = await self.flush() is False
+                await self._run(self._deliver_all(has_timed_out=has_timed_out))
         finally:
             self.close()
 
@@ -157,8 +159,9 @@ class AsyncConsumer(AsyncConsumerMethods, OldConsumerAliases):
 
     async def __aiter__(self) -> AsyncIterator[ConsumerRecord]:
         """Yields records, and never ends. See `Consumer.__iter__`."""
+        poll = poll_for_loop(self.poll)
         while True:
-            self._looped = await self.poll(POLL_MS, LOOP_RECORDS)
+            self._looped = await poll()
             self._rest = iter(self._looped)
             for consumed in self._rest:
                 yield consumed
@@ -166,8 +169,9 @@ class AsyncConsumer(AsyncConsumerMethods, OldConsumerAliases):
     async def read_to_end(self) -> AsyncIterator[ConsumerRecord]:
         """Yields the records that existed when the partitions were assigned, then ends."""
         self._put_back_unread_records()
+        poll = poll_for_loop(self.poll, stops_at_end=True)
         while not self.is_at_end:
-            self._looped = await self.poll(POLL_MS, LOOP_RECORDS, stops_at_end=True)
+            self._looped = await poll()
             self._rest = iter(self._looped)
             for consumed in self._rest:
                 yield consumed

@@ -17,8 +17,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from kcluster.client.consumer_base import LOOP_RECORDS, POLL_MS
 from kcluster.client.consumer_base import Callback as Callback  # noqa: PLC0414 - its old path
+from kcluster.client.consumer_base import poll_for_loop
 from kcluster.client.generated.consumer import ConsumerMethods
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import defers_interrupts
@@ -69,9 +69,10 @@ class Consumer(ConsumerMethods, OldConsumerAliases):
 
     def _iterate_records(self, *, stops_at_end: bool) -> Iterator[ConsumerRecord]:
         self._put_back_unread_records()
+        poll = poll_for_loop(self.poll, stops_at_end=stops_at_end)
         while not (stops_at_end and self.is_at_end):
             # The list is stored first, because KeyboardInterrupt can be raised after `iter`.
-            self._rest = self._looped = self.poll(POLL_MS, LOOP_RECORDS, stops_at_end=stops_at_end)
+            self._rest = self._looped = poll()
             self._rest = iter(self._rest)
             yield from self._rest
 

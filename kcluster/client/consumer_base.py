@@ -6,10 +6,12 @@ Methods that wait are generators; see `runners/runner.py`. The others use the st
 
 from __future__ import annotations
 
+import inspect
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
+from functools import partial
 from typing import Any, Final, TypeVar, Unpack, cast
 
 from kcluster.basics import clock
@@ -74,6 +76,19 @@ LOOP_RECORDS: Final = 500
 Callback = Callable[[list[TopicPartition]], None]
 
 T = TypeVar("T")
+
+
+def poll_for_loop(poll: Callable[..., T], **options: bool) -> Callable[[], T]:
+    """Return a consumer's `poll` with the arguments with which a loop calls it.
+
+    A subclass may override `poll` with the old keyword `limit` or with `max_records`, and no single
+    call fits both."""
+    signature = inspect.signature(poll)
+    if "max_records" not in signature.parameters:
+        with suppress(TypeError):
+            signature.bind(limit=LOOP_RECORDS, **options)
+            return partial(poll, limit=LOOP_RECORDS, **options)
+    return partial(poll, POLL_MS, LOOP_RECORDS, **options)
 
 
 class ConsumerBase(ClientRunner):

@@ -20,7 +20,7 @@ from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.transaction_offsets import ConsumerGroupMetadata
 from kcluster.errors import ApiError, ArgumentError, InvalidInput
 
-GroupProtocol: TypeAlias = Literal["classic", "consumer"]
+GroupProtocol: TypeAlias = Literal["classic", "consumer"] | str
 """The protocol of a consumer group. "consumer" is that of KIP-848."""
 OffsetReset: TypeAlias = Literal["earliest", "latest", "smallest", "largest"]
 """The values of `auto.offset.reset`. The last two are older words for the first two."""

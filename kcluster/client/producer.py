@@ -135,7 +135,9 @@ class Producer(ProducerMethods):
             return  # The program has closed it, or it belongs to the parent of this process.
         try:
             if kind is None:
-                self._run(self._deliver_all())
+                # The `flush` of a subclass may send records of its own, and may return None.
+                has_timed_out = self.flush() is False
+                self._run(self._deliver_all(has_timed_out=has_timed_out))
         finally:
             self.close()
 

@@ -48,7 +48,7 @@ CLOSE_S: Final = 60.0
 DEFAULTS: Final = ProducerSettings()
 ACKS: Final = {"all": -1, "-1": -1, "1": 1, "0": 0}
 
-Acks: TypeAlias = Literal["all", "-1", "1", "0", -1, 1, 0]
+Acks: TypeAlias = Literal["all", "-1", "1", "0"] | str | int
 """Which replicas must store a record before it is acknowledged: all in sync, the leader, none."""
 CompressionName: TypeAlias = Literal["none", "gzip", "snappy", "lz4", "zstd"]
 """The codec of record batches."""
@@ -229,11 +229,14 @@ class ProducerBase(ClientRunner):
                     event.is_told = True
                     raise ApiError(event.code, event.message)
 
-    def _deliver_all(self, timeout: float = CLOSE_S) -> Waiting[None]:
+    def _deliver_all(
+        self, timeout: float = CLOSE_S, *, has_timed_out: bool = False
+    ) -> Waiting[None]:
         """Flush at the end of a producer, also the records that callbacks send meanwhile. Raises
-        ApiError if a record may not have been written."""
+        ApiError if a record may not have been written. `has_timed_out` says that the caller has
+        already waited in vain."""
         deadline = Deadline(timeout * 1000)
-        while (yield from self._impl_flush(deadline.left_ms / 1000)):
+        while not has_timed_out and (yield from self._impl_flush(deadline.left_ms / 1000)):
             if not self._core.unfinished_count():
                 self.raise_failure()
                 return

@@ -38,7 +38,7 @@ from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 IMPLICIT: Final = "implicit"
 EXPLICIT: Final = "explicit"
 
-Acknowledgement: TypeAlias = Literal["implicit", "explicit"]
+Acknowledgement: TypeAlias = Literal["implicit", "explicit"] | str
 """Whether a member of a share group accepts records by its next `poll`, or one by one."""
 
 COMMIT_S: Final = 30.0

@@ -3,6 +3,9 @@
 A public method accepts a name or an id, and also each object that kcluster returns for the same
 thing. Such a class has the one property of a protocol below. `client/argument_checks.py` replaces
 the object with the value of that property before the method runs.
+
+An argument that a release has declared as `str` has a type such as `Literal["a", "b"] | str`.
+Editors offer the values, and type checkers still accept a variable of the type `str`.
 """
 
 from __future__ import annotations
@@ -71,7 +74,7 @@ ResourceName: TypeAlias = TopicLike | BrokerLike | GroupLike
 """A topic, a broker or a group that has configs. Another argument says which kind it is."""
 Position: TypeAlias = OffsetSpec | Literal["start", "end"] | int
 """A position in a partition. A number is an offset."""
-IsolationLevel: TypeAlias = Literal["read_uncommitted", "read_committed"]
+IsolationLevel: TypeAlias = Literal["read_uncommitted", "read_committed"] | str
 """With "read_committed", a consumer gets no records of aborted or open transactions."""
 Configs: TypeAlias = Mapping[str, str | float | bool]
 """Configs by Kafka's names, such as `{"retention.ms": 1000}`."""

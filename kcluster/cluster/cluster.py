@@ -70,6 +70,7 @@ from kcluster.observe.clients import client_requests, connected_clients, produce
 from kcluster.observe.diagnosis.problems import ENDED
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.old_names.renamed import (
+    REQUIRED,
     OldClusterAliases,
     OldGroupName,
     OldReplicasName,
@@ -618,7 +619,7 @@ class Cluster(OldClusterAliases):
 
     @checks_selection
     def evict(
-        self, group_id: GroupLike, *members: str, **old_names: Unpack[OldGroupName]
+        self, group_id: GroupLike = REQUIRED, *members: str, **old_names: Unpack[OldGroupName]
     ) -> list[str]:
         """Remove these members from a group, or all, and return their member ids.
 
@@ -834,7 +835,7 @@ class Cluster(OldClusterAliases):
     @checks_arguments
     def wait_for_group(
         self,
-        group_id: GroupLike,
+        group_id: GroupLike = REQUIRED,
         members: int = 1,
         timeout: float | None = None,
         **old_names: Unpack[OldGroupName],
@@ -845,7 +846,7 @@ class Cluster(OldClusterAliases):
     @checks_arguments
     def wait_for_no_lag(
         self,
-        group_id: GroupLike,
+        group_id: GroupLike = REQUIRED,
         timeout: float | None = None,
         *,
         topics: Topics = (),
@@ -928,7 +929,7 @@ class Cluster(OldClusterAliases):
         return name
 
     @checks_arguments
-    def restore(self, name: str, **old_names: Unpack[OldSnapshotName]) -> None:
+    def restore(self, name: str = REQUIRED, **old_names: Unpack[OldSnapshotName]) -> None:
         """Bring the cluster back to the state of a snapshot, which can be used again.
 
         Clients lose their connections, and continue in the restored cluster. Only producers with a
@@ -942,7 +943,7 @@ class Cluster(OldClusterAliases):
             self._reload_addresses()
 
     @checks_arguments
-    def delete_snapshot(self, name: str, **old_names: Unpack[OldSnapshotName]) -> None:
+    def delete_snapshot(self, name: str = REQUIRED, **old_names: Unpack[OldSnapshotName]) -> None:
         """Delete a snapshot. The cluster keeps its data. Raises NotFound for an unknown name."""
         delete_snapshot(permit_deletion(self.directory, "snapshot rm", self._caller), name)
 

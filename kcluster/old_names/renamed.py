@@ -2,8 +2,8 @@
 
 A method accepts the old names of arguments that its `**old_names` declares, so that type checkers
 accept them too. `client/argument_checks.py` replaces them, and `accepts_old_names` does so for a
-dataclass. The old names of classes and methods exist only at run time, so editors do not offer
-them.
+dataclass. Type checkers also see the old names of methods, in the mixins below, and those of
+classes, in `client/__init__.py`.
 
 A few old names are declared beside the new ones. Type checkers need that for the fields of
 `ProducerSettings`, and for classes that are imported from their own module, such as `BegunFault`.
@@ -12,8 +12,8 @@ The parts of `ClusterImage` have theirs there too, so that servers need not load
 
 import functools
 import importlib
-from collections.abc import Container, Mapping
-from typing import TYPE_CHECKING, Any, ClassVar, Final, TypedDict, TypeVar
+from collections.abc import Container
+from typing import Any, Final, TypedDict, TypeVar
 
 from kcluster.errors import ArgumentError
 
@@ -56,6 +56,12 @@ NEW_NAMES: Final = {
     "timeout_s": "timeout",
 }
 """The new name of each argument, by its old name."""
+
+REQUIRED: Final[Any] = ...
+"""The default of a required parameter that has an old name, and of the required ones after it.
+Without a default, type checkers would refuse a call that uses the old name. Overloads are no help,
+because the wrappers of `AsyncCluster` lose them. `client/argument_checks.py` refuses a call
+that leaves such an argument out."""
 
 T = TypeVar("T")
 
@@ -108,19 +114,18 @@ class OldTimeoutName(TypedDict, total=False):
 
 
 class _OldNameAliases:
-    """The base of mixins that list renamed methods and properties. A class that inherits from such
-    a mixin gets each of these members under its old name, too. Its subclasses may override a member
-    under either name."""
+    """The base of mixins that declare methods and properties as `old_name: Any = "new_name"`. A
+    class that inherits from such a mixin gets each of these members under its old name, too.
+    Its subclasses may override a member under either name."""
 
     __slots__ = ()
-
-    _NEW_NAMES: ClassVar[Mapping[str, str]]
-    """The new name of each member, by its old name."""
 
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)
         for mixin in cls.__mro__[1:]:
-            new_names = vars(mixin).get("_NEW_NAMES", {})
+            if _OldNameAliases not in mixin.__bases__:
+                continue
+            new_names = {old_name: getattr(mixin, old_name) for old_name in mixin.__annotations__}
             for old_name, new_name in new_names.items():
                 if old_name in vars(cls) and new_name not in vars(cls):
                     setattr(cls, new_name, getattr(cls, old_name))
@@ -144,57 +149,59 @@ class OldClassAttribute:
 
 
 class OldAdminAliases(_OldNameAliases):
-    _NEW_NAMES = {"ids": "broker_ids", "led": "partitions_with_leader"}
+    ids: Any = "broker_ids"
+    led: Any = "partitions_with_leader"
 
 
 class OldAsyncClusterAliases(_OldNameAliases):
-    _NEW_NAMES = {"broker_sessions_left_s": "_sessions_left_s"}
+    broker_sessions_left_s: Any = "_sessions_left_s"
 
 
 class OldAsyncFaultAliases(_OldNameAliases):
-    _NEW_NAMES = {"begun": "_blocking_fault"}
+    begun: Any = "_blocking_fault"
 
 
 class OldBatchAliases(_OldNameAliases):
     __slots__ = ()
-    _NEW_NAMES = {"end": "complete", "reopen": "reopen_for_new_sequence"}
+    end: Any = "complete"
+    reopen: Any = "reopen_for_new_sequence"
 
 
 class OldForkAliases(_OldNameAliases):
-    _NEW_NAMES = {"forked": "_after_fork_in_child", "after_fork_in_child": "_after_fork_in_child"}
+    after_fork_in_child: Any = "_after_fork_in_child"
+    forked: Any = "_after_fork_in_child"
 
 
 class OldClusterAliases(_OldNameAliases):
-    _NEW_NAMES = {
-        **OldForkAliases._NEW_NAMES,
-        "broker_sessions_left_s": "_sessions_left_s",
-        "connection_arguments": "_connection_arguments",
-        "destination": "_connection_arguments",
-        "own_admin": "_own_admin",
-        "own_producer": "_own_producer",
-        "sessions_left_s": "_sessions_left_s",
-        "timed_out": "_timeout_error",
-        "timeout_error": "_timeout_error",
-    }
+    after_fork_in_child: Any = "_after_fork_in_child"
+    broker_sessions_left_s: Any = "_sessions_left_s"
+    connection_arguments: Any = "_connection_arguments"
+    destination: Any = "_connection_arguments"
+    forked: Any = "_after_fork_in_child"
+    own_admin: Any = "_own_admin"
+    own_producer: Any = "_own_producer"
+    sessions_left_s: Any = "_sessions_left_s"
+    timed_out: Any = "_timeout_error"
+    timeout_error: Any = "_timeout_error"
 
-    if not TYPE_CHECKING:
-        wording = OldClassAttribute("kcluster.cluster.wording", "WORDING")
+    wording = OldClassAttribute("kcluster.cluster.wording", "WORDING")
 
     def _after_fork_in_child(self) -> None:
         """Let a subclass act in a forked child. A cluster's parts notice forks themselves."""
 
 
 class OldConsumerAliases(_OldNameAliases):
-    _NEW_NAMES = {"beginnings": "beginning_offsets", "ends": "end_offsets"}
+    beginnings: Any = "beginning_offsets"
+    ends: Any = "end_offsets"
 
 
 class OldDeliveryAliases(_OldNameAliases):
     __slots__ = ()
-    _NEW_NAMES = {"placed": "_set_batch_position"}
+    placed: Any = "_set_batch_position"
 
 
 class OldFaultAliases(_OldNameAliases):
-    _NEW_NAMES = {"struck": "hit_count"}
+    struck: Any = "hit_count"
 
 
 def rename_old_arguments(

@@ -8,6 +8,8 @@ It reads the sources without importing them, so it also works while the generate
 from __future__ import annotations
 
 import ast
+import copy
+import itertools
 import re
 import subprocess
 import sys
@@ -93,7 +95,7 @@ from kcluster.client_core.argument_types import (
     BrokerLike, Brokers, ByPartition, Configs, GroupLike, Groups, IsolationLevel, PartitionLike,
     Partitions, TopicLike, Topics,
 )
-from kcluster.old_names.renamed import {old_names}
+from kcluster.old_names.renamed import REQUIRED, {old_names}
 from typing import Unpack
 
 class {client}Methods({calls}, {base}):
@@ -146,9 +148,18 @@ class Source:
         )
 
 
+def _with_required_defaults(arguments: ast.arguments) -> ast.arguments:
+    """Give the default `REQUIRED` to the required parameters, from the first renamed one on."""
+    required = arguments.args[: len(arguments.args) - len(arguments.defaults)]
+    from_renamed = itertools.dropwhile(lambda argument: argument.arg not in OLD_NAMES, required)
+    changed = copy.copy(arguments)
+    changed.defaults = [ast.Name("REQUIRED") for _ in from_renamed] + arguments.defaults
+    return changed
+
+
 def _public_parameters(arguments: ast.arguments) -> str:
     """The parameters of a generator without `self`, as its method has them."""
-    text = re.sub(r"^self(, )?", "", ast.unparse(arguments))
+    text = re.sub(r"^self(, )?", "", ast.unparse(_with_required_defaults(arguments)))
     for narrow, wide in WIDER_TYPES.items():
         text = re.sub(narrow, wide, text)
     names = {argument.arg for argument in (*arguments.args, *arguments.kwonlyargs)}

@@ -16,6 +16,7 @@ import pytest
 
 import kcluster
 from kcluster import client, cluster
+from kcluster.old_names.renamed import NEW_CLASS_NAMES
 from tests.client import generate
 
 EXPORTED = {name: getattr(client, name) for name in dir(client)}
@@ -114,7 +115,10 @@ def test_each_class_in_a_public_signature_or_result_is_exported() -> None:
 def test_type_checkers_see_the_same_exports(package: Any) -> None:
     module = ast.parse(inspect.getsource(package))
     block = next(statement for statement in module.body if isinstance(statement, ast.If))
-    imported = [alias.asname for statement in block.body for alias in statement.names]
+    imports = [node for node in block.body if isinstance(node, ast.ImportFrom)]
+    imported = [alias.asname for statement in imports for alias in statement.names]
+    old_names = {node.targets[0].id: node.value.id for node in block.body if node not in imports}
+    assert old_names == (NEW_CLASS_NAMES if package is client else {})
     assert sorted(imported) == sorted(package._MODULES)
     assert set(imported) <= set(dir(package))
     assert all(getattr(package, name) is not None for name in imported)

@@ -22,7 +22,7 @@ from kcluster.client.argument_checks import ArgumentChecker
 from kcluster.cluster import client_options
 from kcluster.cluster.copying import CopyOptions
 from kcluster.observe.snapshot import BrokerStatus, PartitionStatus
-from kcluster.old_names.renamed import NEW_NAMES
+from kcluster.old_names.renamed import NEW_NAMES, REQUIRED
 from kcluster.tools.copy.request import CopyRequest
 from kcluster.tools.trials.plan import TrialOptions, TrialPlan
 from tests.support.pages import DOCS
@@ -74,7 +74,7 @@ def parameters_of(function: Callable[..., Any]) -> dict[str, Any]:
 
 
 def public_members(cls: type) -> dict[str, source.Member]:
-    """The members that the source declares, which are those that an editor offers."""
+    """The members that the source declares, without the old names."""
     return {name: member for name, member in source.members(cls).items() if name[0] != "_"}
 
 
@@ -154,6 +154,7 @@ MEANINGS = {
 OTHER_PARAMETERS = """
     __init__.name __init__.brokers __init__.topics run_trials.topics attach.name snapshot.name
     restore.name delete_snapshot.name configs.name alter_configs.name
+    acknowledgement acks group_protocol isolation_level
     advertise api at auth batch_size bootstrap_servers break_command bytes_per_s changes client_id
     cluster commit_ms config configs count delivery_timeout_ms dependencies directory entity env
     error fail_on feed file first first_id first_offset headers host http_sinks ids ignore inputs
@@ -273,8 +274,15 @@ def test_each_object_that_a_user_gets_has_a_repr_of_its_own() -> None:
 
 SETTINGS_IN_MS = "linger_ms commit_ms delivery_timeout_ms transaction_timeout_ms timestamp_ms"
 
+each_method_but_do = pytest.mark.parametrize(
+    "method",
+    [method for method in METHODS if not method.name.endswith("Admin.do")],
+    ids=lambda method: method.name,
+)
+"""`do` keeps its released signature. Like the operations that it runs, it counts in ms."""
 
-@each_method
+
+@each_method_but_do
 def test_a_method_that_takes_a_time_to_wait_takes_timeout(method: Method) -> None:
     parameters = parameters_of(method.function)
     for name in parameters.keys() - {*SETTINGS_IN_MS.split(), "timeouts", "bytes_per_s"}:
@@ -283,7 +291,7 @@ def test_a_method_that_takes_a_time_to_wait_takes_timeout(method: Method) -> Non
             assert float in nested_types(parameters.get("timeout"))
 
 
-@each_method
+@each_method_but_do
 def test_timeout_is_in_seconds_beside_timeout_ms(method: Method) -> None:
     function = inspect.unwrap(method.function)
     if "timeout_ms" in inspect.signature(function).parameters:
@@ -304,6 +312,24 @@ def test_no_parameter_takes_anything_or_has_an_old_name(method: Method) -> None:
     assert Any not in parameters.values()
     assert not (parameters.keys() & NEW_NAMES.keys()) - {"partitions"}
     assert parameters.get("partitions") not in (int, int | None)
+
+
+@each_method
+def test_a_renamed_argument_is_required_only_at_run_time(method: Method) -> None:
+    """Type checkers and mocks would refuse the old name of an argument that has no default."""
+    function = inspect.unwrap(method.function)
+    parameters = inspect.signature(function).parameters
+    if "old_names" not in parameters:
+        return
+    [old_names] = typing.get_args(hints_of(function)["old_names"])
+    for old in hints_of(old_names):
+        assert parameters[NEW_NAMES[old]].default is not inspect.Parameter.empty
+    if required := [name for name in parameters if parameters[name].default is REQUIRED]:
+        assert "@check" in inspect.getsource(function).partition("def ")[0]
+        checker = ArgumentChecker(function, "method", has_self=True)
+        for count, name in enumerate(required):
+            with pytest.raises(TypeError, match=f"method needs the argument {name}"):
+                checker.convert_all(("billing",) * count, {})
 
 
 def test_no_type_checker_sees_the_getattr_of_a_module() -> None:
@@ -346,7 +372,7 @@ def test_each_state_that_a_user_gets_is_a_literal() -> None:
 
 
 @pytest.mark.parametrize("cls", CLASSES, ids=lambda cls: cls.__name__)
-def test_an_editor_offers_only_what_the_reference_lists(cls: type) -> None:
+def test_the_reference_lists_each_public_member(cls: type) -> None:
     page = (DOCS / "reference" / "python-api.md").read_text()
     names = {cls.__name__, cls.__name__.removeprefix("Async")}
     sections = [part for part in page.split("\n### ") if part.partition("\n")[0] in names]

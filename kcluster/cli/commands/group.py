@@ -117,6 +117,9 @@ def ls(
     texts = ["GROUP", "TYPE", "STATE", "PROTOCOL"]
     numbers = ["EPOCH", "MEMBERS", "GROUP COORDINATOR", "LAG"]
     number_keys = ["epoch", "members", "coordinator"]
+    if any(lag.without_commit for lag in lags.values()):
+        numbers.insert(-1, "WITHOUT COMMIT")  # Scripts read the lag from the last column.
+        number_keys.append("records_without_commit")
     cells = [
         [
             group.group,
@@ -128,10 +131,6 @@ def ls(
         ]
         for group, row in zip(groups, rows, strict=True)
     ]
-    if any(lag.without_commit for lag in lags.values()):
-        numbers.append("WITHOUT COMMIT")
-        for line, row in zip(cells, rows, strict=True):
-            line.append(row["records_without_commit"])
     no_groups = "no groups; start one with kcluster consume TOPIC -g GROUP"
     table = Table(texts + numbers, cells, numbers, is_whole=True, if_empty=no_groups)
     display(output_format, table, groups=rows)

@@ -33,6 +33,7 @@ from kcluster.client_core.operations import (
 )
 from kcluster.errors import ApiError
 from kcluster.old_names.renamed import (
+    REQUIRED,
     OldGroupName,
     OldTopicArgumentNames,
 )
@@ -208,7 +209,7 @@ class AdminMethods(AdminBase, BlockingRunner):
 
     @checked_and_shielded
     def describe_group(
-        self, group_id: GroupLike, **old_names: Unpack[OldGroupName]
+        self, group_id: GroupLike = REQUIRED, **old_names: Unpack[OldGroupName]
     ) -> results.Group:
         """The state and members of a group. A group that does not exist has the state Dead, as in
         Kafka."""
@@ -231,7 +232,9 @@ class AdminMethods(AdminBase, BlockingRunner):
         )
 
     @checked_and_shielded
-    def delete_group(self, group_id: GroupLike, **old_names: Unpack[OldGroupName]) -> None:
+    def delete_group(
+        self, group_id: GroupLike = REQUIRED, **old_names: Unpack[OldGroupName]
+    ) -> None:
         """Delete a group and its committed offsets.
 
         Raises ApiError: NON_EMPTY_GROUP while it has members, GROUP_ID_NOT_FOUND if it does not
@@ -243,7 +246,7 @@ class AdminMethods(AdminBase, BlockingRunner):
     @checked_and_shielded
     def committed(
         self,
-        group_id: GroupLike,
+        group_id: GroupLike = REQUIRED,
         partitions: Partitions | None = None,
         *,
         require_stable: bool = False,
@@ -266,8 +269,8 @@ class AdminMethods(AdminBase, BlockingRunner):
     @checked_and_shielded
     def commit(
         self,
-        group_id: GroupLike,
-        offsets: ByPartition[int],
+        group_id: GroupLike = REQUIRED,
+        offsets: ByPartition[int] = REQUIRED,
         *,
         share: bool | None = None,
         metadata: ByPartition[str] | None = None,
@@ -289,7 +292,10 @@ class AdminMethods(AdminBase, BlockingRunner):
 
     @checked_and_shielded
     def delete_offsets(
-        self, group_id: GroupLike, partitions: Partitions, **old_names: Unpack[OldGroupName]
+        self,
+        group_id: GroupLike = REQUIRED,
+        partitions: Partitions = REQUIRED,
+        **old_names: Unpack[OldGroupName],
     ) -> None:
         """Delete the committed offsets of these partitions.
 
@@ -300,7 +306,7 @@ class AdminMethods(AdminBase, BlockingRunner):
         return self._run(self._run_operation(group_operations.delete_offsets(group_id, partitions)))
 
     @checked_and_shielded
-    def coordinator(self, group_id: GroupLike, **old_names: Unpack[OldGroupName]) -> int:
+    def coordinator(self, group_id: GroupLike = REQUIRED, **old_names: Unpack[OldGroupName]) -> int:
         """The id of the broker that coordinates this group. The group need not exist."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
@@ -309,7 +315,7 @@ class AdminMethods(AdminBase, BlockingRunner):
     @checked_and_shielded
     def remove_members(
         self,
-        group_id: GroupLike,
+        group_id: GroupLike = REQUIRED,
         members: Iterable[str] | None = None,
         reason: str = "",
         **old_names: Unpack[OldGroupName],

@@ -33,6 +33,7 @@ from kcluster.client_core.operations import (
 )
 from kcluster.errors import ApiError
 from kcluster.old_names.renamed import (
+    REQUIRED,
     OldGroupName,
     OldTopicArgumentNames,
 )
@@ -212,7 +213,7 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
 
     @checked_and_shielded
     async def describe_group(
-        self, group_id: GroupLike, **old_names: Unpack[OldGroupName]
+        self, group_id: GroupLike = REQUIRED, **old_names: Unpack[OldGroupName]
     ) -> results.Group:
         """The state and members of a group. A group that does not exist has the state Dead, as in
         Kafka."""
@@ -235,7 +236,9 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         )
 
     @checked_and_shielded
-    async def delete_group(self, group_id: GroupLike, **old_names: Unpack[OldGroupName]) -> None:
+    async def delete_group(
+        self, group_id: GroupLike = REQUIRED, **old_names: Unpack[OldGroupName]
+    ) -> None:
         """Delete a group and its committed offsets.
 
         Raises ApiError: NON_EMPTY_GROUP while it has members, GROUP_ID_NOT_FOUND if it does not
@@ -247,7 +250,7 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
     @checked_and_shielded
     async def committed(
         self,
-        group_id: GroupLike,
+        group_id: GroupLike = REQUIRED,
         partitions: Partitions | None = None,
         *,
         require_stable: bool = False,
@@ -270,8 +273,8 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
     @checked_and_shielded
     async def commit(
         self,
-        group_id: GroupLike,
-        offsets: ByPartition[int],
+        group_id: GroupLike = REQUIRED,
+        offsets: ByPartition[int] = REQUIRED,
         *,
         share: bool | None = None,
         metadata: ByPartition[str] | None = None,
@@ -293,7 +296,10 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
 
     @checked_and_shielded
     async def delete_offsets(
-        self, group_id: GroupLike, partitions: Partitions, **old_names: Unpack[OldGroupName]
+        self,
+        group_id: GroupLike = REQUIRED,
+        partitions: Partitions = REQUIRED,
+        **old_names: Unpack[OldGroupName],
     ) -> None:
         """Delete the committed offsets of these partitions.
 
@@ -306,7 +312,9 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         )
 
     @checked_and_shielded
-    async def coordinator(self, group_id: GroupLike, **old_names: Unpack[OldGroupName]) -> int:
+    async def coordinator(
+        self, group_id: GroupLike = REQUIRED, **old_names: Unpack[OldGroupName]
+    ) -> int:
         """The id of the broker that coordinates this group. The group need not exist."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
@@ -315,7 +323,7 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
     @checked_and_shielded
     async def remove_members(
         self,
-        group_id: GroupLike,
+        group_id: GroupLike = REQUIRED,
         members: Iterable[str] | None = None,
         reason: str = "",
         **old_names: Unpack[OldGroupName],

@@ -114,8 +114,7 @@ def defers_interrupts(method: F, arguments: ArgumentChecker | None = None) -> F:
 def checked_and_shielded(method: F) -> F:
     """Decorate a public client method, so that its arguments are checked and Ctrl-C is
     deferred (`defers_interrupts`)."""
-    name = method.__name__.lstrip("_")
-    return defers_interrupts(method, ArgumentChecker(method, name, has_self=True))
+    return defers_interrupts(method, ArgumentChecker(method, method.__name__, has_self=True))
 
 
 def end_interrupt_deferral(result: T, give_back: Callable[[T], None] | None = None) -> T:

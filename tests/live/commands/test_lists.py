@@ -67,7 +67,11 @@ def test_the_lag_of_a_stopped_group_says_what_it_leaves_out(filled: LiveCluster)
         assert lags["end"] == (0, False, 5)
         assert lags["beyond"] == (0, False, None)
         assert lags["all"] == (12, True, 0)
-    assert "at least 4 5 " in " ".join(ok("group", "ls", "-c", NAME).split())
+    lines = [line.split() for line in ok("group", "ls", "-c", NAME).splitlines()]
+    table = {words[0]: " ".join(words) for words in lines if words}
+    assert table["GROUP"].endswith(" WITHOUT COMMIT LAG")
+    assert table["half"].endswith(" 5 at least 4")
+    assert table["all"].endswith(" 0 12")
     text = ok("group", "describe", "half", "-c", NAME)
     assert "lag at least 4  (5 records in 1 partition without a commit)" in text
 

@@ -66,10 +66,13 @@ def declared_in(body: list[ast.stmt], module: str) -> Iterator[Member]:
 
 def members(cls: type) -> dict[str, Member]:
     """The members of a class and of its bases in kcluster, with the attributes that constructors
-    set. Fields are in their order. A member without a docstring has that of its base."""
+    set. Fields are in their order. A member without a docstring has that of its base. Old names are
+    left out."""
     members_by_name: dict[str, Member] = {}
     bases = [base for base in cls.__mro__ if base.__module__.startswith("kcluster.")]
     for base in bases:
+        if base.__module__ == "kcluster.old_names.renamed":
+            continue
         declared = list(declared_in(declaration(base).body, base.__module__))
         for constructor in [member.node for member in declared if member.name == "__init__"]:
             declared += [
@@ -107,7 +110,8 @@ def signature(name: str, function: Member) -> str:
 
     def text(argument: ast.arg, default: ast.expr | None = None) -> str:
         kind = f": {ast.unparse(argument.annotation)}" if argument.annotation else ""
-        value = f" = {value_text(default, function.module)}" if default else ""
+        is_optional = default is not None and ast.unparse(default) != "REQUIRED"
+        value = f" = {value_text(default, function.module)}" if is_optional else ""
         return argument.arg + kind.replace("'", '"') + value
 
     positional = [*arguments.posonlyargs, *arguments.args]
