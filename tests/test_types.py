@@ -100,6 +100,9 @@ cluster.producer(acks=int(input()), compression=input())
 cluster.consumer("orders", isolation_level=input(), group_protocol=input())
 cluster.share_consumer("jobs", group="workers", acknowledgement=input())
 orders.records(isolation_level=input())
+client.Group("billing", input(), "consumer", "range", 1, [])
+NewTopic("a").configs["cleanup.policy"].split(",")
+NewTopic("a").assignments[0].append(1)
 """
 
 WITHOUT_OUR_API = ("screenshots", "spark")

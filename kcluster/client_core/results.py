@@ -5,9 +5,9 @@ They have no error codes: when the cluster refuses a request, the method raises 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 
 import msgspec
 
@@ -126,8 +126,9 @@ class NewTopic:
     name: str
     num_partitions: int = -1
     replication_factor: int = -1
-    configs: Configs = field(default_factory=dict)
-    assignments: Sequence[Sequence[BrokerLike]] = ()
+    configs: Mapping[str, Any] = field(default_factory=dict)
+    """Configs by Kafka's names. A value is text, a number or a bool."""
+    assignments: Sequence[Any] = ()
     """The brokers of each partition, in place of `num_partitions` and `replication_factor`."""
 
     # These are the old names of two fields. Type checkers see them as further arguments.
@@ -137,6 +138,10 @@ class NewTopic:
     else:
         partitions = property(lambda self: self.num_partitions)
         replicas = property(lambda self: self.replication_factor)
+        # The checks of arguments use these types. Type checkers see `Any` in them, so that a
+        # program can read back the `str` and the `list[int]` that it has put in.
+        configs: Configs
+        assignments: Sequence[Sequence[BrokerLike]]
 
     @property
     def _topic_name(self) -> str:
@@ -265,6 +270,12 @@ class GroupListing(msgspec.Struct, frozen=True):
     coordinator: int
     """The id of the broker that coordinates the group."""
 
+    if TYPE_CHECKING:  # The constructor takes any `str` as the state.
+
+        def __init__(
+            self, group: str, state: str, protocol_type: str, type: str, coordinator: int
+        ) -> None: ...
+
     @property
     def _group_id(self) -> str:
         return self.group
@@ -377,6 +388,25 @@ class Group(msgspec.Struct, frozen=True):
     """In the state NotReady: the source topics that do not exist, or else the missing internal
     topics."""
 
+    if TYPE_CHECKING:  # The constructor takes any `str` as the state.
+
+        def __init__(
+            self,
+            group: str,
+            state: str,
+            protocol_type: str,
+            protocol: str,
+            coordinator: int,
+            members: list[GroupMember],
+            partitions: list[GroupOffset] = ...,
+            type: str = ...,
+            epoch: int | None = ...,
+            assignment_epoch: int | None = ...,
+            are_members_known: bool = ...,
+            topology: list[Subtopology] = ...,
+            missing_topics: list[str] = ...,
+        ) -> None: ...
+
     @property
     def is_active(self) -> bool:
         """Whether the group has members."""
@@ -419,6 +449,12 @@ class TransactionListing(msgspec.Struct, frozen=True):
     coordinator: int
     """The id of the broker that is the transaction coordinator."""
 
+    if TYPE_CHECKING:  # The constructor takes any `str` as the state.
+
+        def __init__(
+            self, transactional_id: str, state: str, producer_id: int, coordinator: int
+        ) -> None: ...
+
 
 class Transaction(msgspec.Struct, frozen=True):
     """A transactional id, as its transaction coordinator knows it."""
@@ -435,6 +471,20 @@ class Transaction(msgspec.Struct, frozen=True):
     """The id of the broker that is the transaction coordinator."""
     partitions: list[TopicPartition]
     """The partitions that have no marker of the open transaction yet, sorted."""
+
+    if TYPE_CHECKING:  # The constructor takes any `str` as the state.
+
+        def __init__(
+            self,
+            transactional_id: str,
+            state: str,
+            producer_id: int,
+            producer_epoch: int,
+            timeout_ms: int,
+            started_ms: int | None,
+            coordinator: int,
+            partitions: list[TopicPartition],
+        ) -> None: ...
 
     @property
     def is_open(self) -> bool:

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.client_core import results as r
@@ -170,7 +170,7 @@ def _to_transaction(state: dt.TransactionState, coordinator: int) -> r.Transacti
     is_open = state.transaction_state in OPEN_STATES
     return r.Transaction(
         transactional_id=state.transactional_id,
-        state=cast("r.TransactionState", state.transaction_state),
+        state=state.transaction_state,
         producer_id=state.producer_id,
         producer_epoch=state.producer_epoch,
         timeout_ms=state.transaction_timeout_ms,

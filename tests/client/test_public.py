@@ -90,6 +90,18 @@ def test_mocks_have_the_signatures_and_can_be_awaited() -> None:
     admin = mock.create_autospec(client.AsyncAdmin, instance=True)
     asyncio.run(admin.create_topic("orders", num_partitions=3))
     admin.create_topic.assert_awaited_once_with("orders", 3)
+    asyncio.run(admin.describe_group(group="billing"))
+
+
+@pytest.mark.parametrize(
+    "name", ["Group", "GroupListing", "TransactionDescription", "TransactionListing"]
+)
+def test_the_constructor_for_type_checkers_has_the_fields_of_its_struct(name: str) -> None:
+    nodes = ast.walk(ast.parse(inspect.getsource(EXPORTED[name])))
+    [arguments] = [node.args for node in nodes if getattr(node, "name", "") == "__init__"]
+    declared = [(argument.arg, ast.unparse(argument.annotation)) for argument in arguments.args[1:]]
+    assert declared == list((EXPORTED[name].__annotations__ | {"state": "str"}).items())
+    assert len(arguments.defaults) == len(EXPORTED[name].__struct_defaults__)
 
 
 def test_each_class_in_a_public_signature_or_result_is_exported() -> None:
