@@ -840,7 +840,11 @@ class Cluster(OldClusterAliases):
         timeout: float | None = None,
         **old_names: Unpack[OldGroupName],
     ) -> Group:
-        """Wait until the consumer group is stable and has this number of members, or none."""
+        """Wait until the consumer group is stable and has this number of members, or none.
+
+        Then wait until the members know where they begin to read, so that they get the next record
+        even with `auto.offset.reset=latest`. This second wait never fails: it ends after about 3 s,
+        or 1 s with an existing Kafka, or at `timeout`."""
         return waiting.wait_for_group(self._connection, cast("str", group_id), members, timeout)
 
     @checks_arguments
@@ -856,7 +860,8 @@ class Cluster(OldClusterAliases):
 
         These are `topics`, and the topics in which the group has offsets or is seen to have
         partitions. The marker of a transaction and aborted records are no lag. A group that reads
-        nothing yet has lag."""
+        nothing yet has lag. If the group has no commit because its topics are empty, this waits
+        for the positions of its members, as `wait_for_group` does."""
         names = cast("list[str]", topics)
         return waiting.wait_for_no_lag(self._connection, cast("str", group_id), names, timeout)
 

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import shutil
+from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
 from kcluster.basics.addresses import format_address
 from kcluster.basics.entry_names import Entry
-from kcluster.basics.wording import pluralize
+from kcluster.basics.wording import join_truncated, pluralize
 from kcluster.cluster.cluster import Cluster
 from kcluster.errors import KclusterError
+from kcluster.observe.readers import describe_readers
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.supervisor_client.entries import own_entries
 
@@ -30,6 +32,7 @@ def report_lines(cluster: Cluster, since_ns: int, log_copy_dir: Path | None) -> 
     The log files are copied into the directory `log_copy_dir`, so that they outlast the cluster."""
     try:
         lines = list(_state_lines(cluster.status()))
+        lines[:0] = _skipped_lines(cluster, since_ns)
     except KclusterError as error:
         lines = [f"its state is not known: {error}"]
     # Elections and changes of the ISR tell the same as events of the type `role`. The many ISRs of
@@ -53,6 +56,31 @@ def report_lines(cluster: Cluster, since_ns: int, log_copy_dir: Path | None) -> 
         for log in own_entries(logs, Entry.PROCESS_LOG):
             shutil.copy(log, log_copy_dir)
     return [*lines, "", f"log files of the processes: {log_copy_dir or logs}"]
+
+
+def _skipped_lines(cluster: Cluster, since_ns: int) -> Iterator[str]:
+    """Yield lines about members of groups that have skipped records since a monotonic time."""
+    responses = describe_readers(cluster._local.control, cluster._local.bus_client)
+    since_ms = since_ns // 1_000_000
+    members = {
+        client_id
+        for response in responses
+        for client_id, connected_ms in response.members_ms.items()
+        if connected_ms >= since_ms
+    }
+    places: dict[str, set[str]] = defaultdict(set)
+    for response in responses:
+        for skipped in response.skipped:
+            if skipped.client_id in members and skipped.fetched_ms >= since_ms:
+                places[skipped.client_id].add(f"{skipped.tp} before offset {skipped.end_offset}")
+    for client_id in sorted(places):
+        where = join_truncated(sorted(places[client_id]), PARTITIONS_MAX)
+        yield f"a group member with the client id {client_id!r} has skipped the records of {where}"
+    if places:
+        yield (
+            "A group without committed offsets begins at the end of the log by default. Set"
+            " auto.offset.reset=earliest in the consumer, or wait for the group before you send."
+        )
 
 
 def _state_lines(status: ClusterSnapshot) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable
 from typing import Final, TypeVar
 
@@ -13,6 +14,7 @@ from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.client_core.results import SHARE, Group
 from kcluster.cluster import process_lookup
 from kcluster.cluster.connection import ClusterConnection
+from kcluster.cluster.member_positions import wait_for_positions
 from kcluster.cluster.process_lookup import PartitionName
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged
@@ -75,7 +77,7 @@ def wait_for_isr(
 def wait_for_group(
     connection: ClusterConnection, group: str, members: int, timeout: float | None
 ) -> Group:
-    """Wait until the group is stable with this number of members."""
+    """Wait until the group is stable with this number of members, and they have positions."""
     require_count("members", members)
     admin = connection.admin
 
@@ -87,7 +89,9 @@ def wait_for_group(
         text = f"group {group} is {described.state} with {len(described.members)} members"
         return _add_not_ready_reason(text, described)
 
-    return poll_until(connection, check_group_stable, timeout)
+    deadline = math.inf if timeout is None else clock.monotonic() + timeout
+    stable = poll_until(connection, check_group_stable, timeout)
+    return wait_for_positions(connection, stable, deadline - clock.monotonic())
 
 
 def wait_for_no_lag(
@@ -127,7 +131,12 @@ def wait_for_no_lag(
             return f"group {group} has lag: {join_truncated(behind, PARTITIONS_NAMED)}"
         return described
 
-    return poll_until(connection, check_no_lag, timeout)
+    deadline = math.inf if timeout is None else clock.monotonic() + timeout
+    described = poll_until(connection, check_no_lag, timeout)
+    # A group has no lag in empty topics even before it has begun to read.
+    if all(row.committed is None for row in described.partitions):
+        wait_for_positions(connection, described, deadline - clock.monotonic())
+    return described
 
 
 def _has_records(connection: ClusterConnection, tp: TopicPartition, begin: int, end: int) -> bool:

@@ -18,7 +18,7 @@ Kafka's purgatory does the same with a hierarchical timing wheel
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final, Protocol
 
 import msgspec
@@ -80,6 +80,10 @@ class Deadlines:
         """Whether the maximum of waiting requests is reached. Further requests may not wait, and
         get a response at once."""
         return self.count >= LIMITS.purgatory_requests
+
+    def waiters(self) -> Iterator[Waiter]:
+        for bucket in self._buckets.values():
+            yield from bucket
 
     def add(self, turn: Turn, wait_ms: int, waiter: Waiter) -> None:
         """Call `waiter.expire` in `wait_ms`, unless the waiter is removed before."""

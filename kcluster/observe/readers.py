@@ -70,6 +70,15 @@ class Reader(msgspec.Struct, frozen=True, kw_only=True):
         return f"{partition_count}/{self.topic_partitions}"
 
 
+def describe_readers(control: ControlClient, bus_client: BusClient) -> list[monitoring.Readers]:
+    """Return what each running broker knows of its readers, if it responds in time."""
+    running = running_brokers(control.process_states())
+    responses = bus_client.request_all(running, monitoring.DescribeReaders, POLL_TIMEOUT_MS)
+    return [
+        response for response, _ in responses.values() if isinstance(response, monitoring.Readers)
+    ]
+
+
 def groupless_readers(control: ControlClient, bus_client: BusClient) -> list[Reader]:
     """Return the readers without a group, sorted by name and topic.
 

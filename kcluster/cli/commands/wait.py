@@ -71,6 +71,9 @@ def group(
 ) -> None:
     """Wait until a group has its members, or no lag.
 
+    The wait for members also gives them up to 3s to find their positions, so that they get the next
+    record even with auto.offset.reset=latest. So does --no-lag for a group without commits.
+
     Once the members of a group have left, Kafka knows only the topics in which it has committed.
     --topic adds another one. In a streams group, each thread of an instance is a member.
 

@@ -34,6 +34,7 @@ only files of lower layers (see the contract "inside a broker" in `pyproject.tom
     connections, connection, quotas/     clients: their open requests and their quotas
     client_usage                         how each client produces and fetches
     read_positions                       how far each client has fetched
+    skipped_records                      clients that go to the end of a log with unread records
     request_outcomes                     which APIs were served, and which requests refused
     pending_work                         what a turn has changed, until its end
     log_portions                         trims, truncates or flushes many logs over several turns

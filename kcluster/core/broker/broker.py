@@ -52,6 +52,7 @@ from kcluster.core.broker.replicas import LocalReplicas
 from kcluster.core.broker.request_outcomes import RequestOutcomes
 from kcluster.core.broker.roles import MetadataApplyDue, ReplicaRoles
 from kcluster.core.broker.shutdown import Shutdown, ShutdownOverdue
+from kcluster.core.broker.skipped_records import SkippedRecords
 from kcluster.core.broker.state import BrokerState
 from kcluster.core.broker.status import StatusReporter
 from kcluster.core.broker.traffic import TrafficCounts
@@ -204,6 +205,7 @@ class BrokerCore:
             fetch_events=FirstFetchReporter(state),
             fetch_sessions=FetchSessions(state, random),
             read_positions=read_positions,
+            skipped_records=SkippedRecords(state, read_positions),
             groups=self.groups,
             transactions=self.transactions,
             transactional_requests=TransactionalRequests(self.transactions, deadlines),
@@ -220,6 +222,8 @@ class BrokerCore:
             _transactions=self.transactions,
             _transaction_reporter=transaction_reporter,
             _read_positions=read_positions,
+            _skipped_records=self.context.skipped_records,
+            _deadlines=deadlines,
         )
         self.periodic_tasks = PeriodicTasks(
             _state=state,

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.refused_first_batches import RefusedFirstBatches
     from kcluster.core.broker.request_faults import RequestFaults
     from kcluster.core.broker.shares.shares import SharePartitions
+    from kcluster.core.broker.skipped_records import SkippedRecords
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.broker.traffic import TrafficCounts
     from kcluster.core.broker.transaction_verification import TransactionVerifier
@@ -57,6 +58,7 @@ class BrokerContext(msgspec.Struct, eq=False, dict=True, kw_only=True):
     fetch_events: FirstFetchReporter
     fetch_sessions: FetchSessions
     read_positions: ReadPositions
+    skipped_records: SkippedRecords
     groups: GroupCoordinator
     transactions: TransactionCoordinator
     transactional_requests: TransactionalRequests

@@ -153,6 +153,13 @@ class ReadPositions:
 
     # --- responses ------------------------------------------------------------------------
 
+    def first_unread(self, client_id: str, replica: Replica) -> int:
+        """Return the client's position in this log, or the log start offset if that is higher."""
+        position = self._positions[client_id].get(replica.tp)
+        if position is None or position.topic_id != replica.topic_id:
+            return replica.log.log_start_offset
+        return max(position.offset, replica.log.log_start_offset)
+
     def describe(
         self, request: int, connections: Iterable[Connection], now_ms: int
     ) -> monitoring.Readers:

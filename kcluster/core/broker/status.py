@@ -13,6 +13,7 @@ import msgspec
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.core.broker import client_usage
+from kcluster.core.broker.apis.fetch import DelayedFetch
 from kcluster.core.metadata import records
 from kcluster.core.replication.follower_progress import NEVER, FollowerProgress
 from kcluster.core.replication.replica import Replica
@@ -24,10 +25,12 @@ if TYPE_CHECKING:
     from kcluster.core.broker.connections import ClientConnections
     from kcluster.core.broker.read_positions import ReadPositions
     from kcluster.core.broker.replicas import LocalReplicas
+    from kcluster.core.broker.skipped_records import SkippedRecords
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.broker.traffic import TrafficCounts
     from kcluster.core.broker.transaction_status import TransactionReporter
     from kcluster.core.broker.transactions import TransactionCoordinator
+    from kcluster.core.purgatory import Deadlines
     from kcluster.core.replication.follower import IncomingStreams
     from kcluster.core.replication.push_sessions import OutgoingStreams
     from kcluster.core.replication.throttle import Throttles
@@ -58,6 +61,8 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
     _transactions: TransactionCoordinator
     _transaction_reporter: TransactionReporter
     _read_positions: ReadPositions
+    _skipped_records: SkippedRecords
+    _deadlines: Deadlines
     meter: Callable[[], tuple[list[monitoring.RequestTimes], int]] = lambda: ([], 0)
     """Returns the request times and the number of open connections. The process sets this,
     because a state machine cannot measure them."""
@@ -112,6 +117,12 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
     ) -> None:
         connections = self._connections.by_number.values()
         readers = self._read_positions.describe(message.request, connections, turn.now_ms)
+        fetches = [fetch for fetch in self._deadlines.waiters() if isinstance(fetch, DelayedFetch)]
+        readers = msgspec.structs.replace(
+            readers,
+            waiting_fetches=[fetch.describe() for fetch in fetches[:CONNECTIONS_MAX]],
+            skipped=list(self._skipped_records.ranges),
+        )
         turn.send(received.source, readers)
 
     def describe_lags(

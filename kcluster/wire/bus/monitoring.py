@@ -393,6 +393,25 @@ class FetchingClient(msgspec.Struct, frozen=True):
     positions: list[ReadPosition]
 
 
+class WaitingFetch(msgspec.Struct, frozen=True):
+    """A Fetch request that waits for records. Its client has a position in these partitions."""
+
+    client_id: str
+    partitions: list[TopicPartition]
+    since_ms: int
+    """The time of the request, by the monotonic clock."""
+
+
+class SkippedRange(msgspec.Struct, frozen=True):
+    """The records below `end_offset` that a client has skipped by going to the end of the log."""
+
+    client_id: str
+    tp: TopicPartition
+    end_offset: int
+    fetched_ms: int
+    """The time of the client's first request from there, by the monotonic clock."""
+
+
 class Readers(msgspec.Struct, frozen=True, tag=True):
     """Broker to client: the clients that fetch from it or have done so lately, in groups or not."""
 
@@ -404,6 +423,8 @@ class Readers(msgspec.Struct, frozen=True, tag=True):
     the last time at which that client was connected."""
     partition_counts: dict[str, int]
     """The number of partitions of each topic in which a client has a position."""
+    waiting_fetches: list[WaitingFetch] = []
+    skipped: list[SkippedRange] = []
 
 
 class DescribeLags(msgspec.Struct, frozen=True, tag=True):

@@ -50,6 +50,7 @@ from kcluster.core.broker import replica_lookup
 from kcluster.core.broker.advertised_addresses import leader_endpoints
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
+from kcluster.wire.bus.monitoring import WaitingFetch
 from kcluster.wire.messages.fetch import (
     AbortedTransaction,
     EpochEndOffset,
@@ -89,6 +90,7 @@ class DelayedFetch(Waiter):
     call: Call
     request: FetchRequest
     session: FetchSession | None
+    since_ms: int
     max_bytes: int = 0
     roles: Sequence[LeaderState | FollowerState] = ()
     """The partitions' leader or follower states whose `fetches` contain this fetch."""
@@ -157,6 +159,14 @@ class DelayedFetch(Waiter):
                     return []
                 leaders.append(replica.leader)
         return leaders
+
+    def describe(self) -> WaitingFetch:
+        parts = [(name, part) for name, topic in self.targets for part in topic.partitions]
+        if self.session is not None:
+            in_session = self.session.partitions.values()
+            parts = [(cached.name, cached.request_partition) for cached in in_session]
+        partitions = [TopicPartition(name, part.partition) for name, part in parts if name]
+        return WaitingFetch(self.call.header.client_id or "", partitions, self.since_ms)
 
     def wake(self) -> None:
         self.broker.pending_work.run_at_turn_end(self.try_complete)
@@ -503,6 +513,7 @@ def handle(
 
     Many requests of a consumer never get here. `fast_path/repeated_fetch.py` serves those over TCP
     that name one partition, and differ from an earlier one only in their offset."""
+    broker.skipped_records.on_fetch(call.connection.reader_id, request, turn.now_ms)
     session = None
     if request.uses_session:
         by_id = call.header.api_version >= FIRST_WITH_TOPIC_IDS
@@ -513,7 +524,7 @@ def handle(
         except ApiError as error:
             return FetchResponse(error_code=error.code)
     has_topics = bool(session.partitions if session else request.topics)
-    fetch = DelayedFetch(broker, call, request, session)
+    fetch = DelayedFetch(broker, call, request, session, turn.now_ms)
     may_wait = request.max_wait_ms > 0 and has_topics and not broker.deadlines.is_full
     if may_wait and request.min_bytes > 0 and not fetch.rack and not request.uses_session:
         leaders = fetch.leaders_if_caught_up()

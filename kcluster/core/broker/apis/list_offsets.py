@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
-from kcluster.basics.partitions import READ_COMMITTED
+from kcluster.basics.partitions import READ_COMMITTED, TopicPartition
 from kcluster.core.broker import replica_lookup
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.wire.messages.list_offsets import (
@@ -75,6 +75,14 @@ def handle(
             for index, request_partition in by_index.items()
         ]
         response.topics.append(ListOffsetsTopicResponse(name=topic.name, partitions=results))
+        for part in results:
+            is_end = by_index[part.partition_index].timestamp == LATEST and not part.error_code
+            if is_end and call.connection.number >= 0:
+                broker.skipped_records.on_end_lookup(
+                    client_id=call.connection.client_id or "",
+                    tp=TopicPartition(topic.name, part.partition_index),
+                    end_offset=part.offset,
+                )
     return response
 
 
