@@ -70,7 +70,8 @@ class ClusterPool:
         self._session_cluster: Cluster | None = None
         brokers = config.getini("kcluster_brokers")
         self._defaults: Arguments = {
-            "brokers": None if brokers is None else int(brokers),
+            # pytest 7 returns "" for an option that is not set.
+            "brokers": None if brokers in (None, "") else int(brokers),
             "config": dict(map(_parse_config_line, config.getini("kcluster_config"))),
         }
         # An IDE may run a test in the test's directory, which lacks the project's file.

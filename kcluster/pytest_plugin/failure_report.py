@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager
+from typing import TYPE_CHECKING
 
 import pytest
-from pluggy import Result
 
 from kcluster.basics import clock
 from kcluster.cluster import Cluster
 from kcluster.cluster.failure_report import report_lines
+
+if TYPE_CHECKING:
+    from pluggy import Result  # pluggy 1.0 does not have this name
 
 
 class FailureReports:

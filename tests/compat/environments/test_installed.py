@@ -98,6 +98,9 @@ class Environment:
             self.run("python", "-c", SCREEN)
         finally:
             self.run("kcluster", "purge", "--confirm", "dev")
+        self.use_plugin()
+
+    def use_plugin(self) -> None:
         (self.folder / "test_orders.py").write_text(TESTS)
         assert "1 passed" in self.run("python", "-m", "pytest", "test_orders.py")
 
@@ -130,13 +133,16 @@ def oldest() -> list[str]:
 
 @pytest.mark.skipif(sys.version_info >= (3, 12), reason="not all of them have wheels for it")
 def test_the_oldest_dependencies_work(environment: Environment, wheel: str) -> None:
-    environment.install(wheel, "pytest==8.0", *oldest())
+    environment.install(wheel, "pytest==7.0", "pluggy==1.0", *oldest())
     environment.use()
 
 
 def test_the_newest_dependencies_work(environment: Environment, wheel: str) -> None:
     environment.install(wheel, "pytest")
     environment.use()
+    # The fixture has to work even if a release of Typer breaks the command line.
+    environment.run("python", "-m", "pip", "uninstall", "--yes", "typer")
+    environment.use_plugin()
 
 
 def test_tls_works_with_the_oldest_cryptography(environment: Environment, wheel: str) -> None:
