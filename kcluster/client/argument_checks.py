@@ -148,6 +148,8 @@ def _to_resource(value: Any) -> Any:
 
 def _to_headers(value: Any) -> list[tuple[str, bytes | None]]:
     """Convert the headers of a record, given as one pair, a list of pairs, or a dict."""
+    if value is None:
+        return []
     if isinstance(value, Mapping):
         value = value.items()
     elif isinstance(value, str | bytes):

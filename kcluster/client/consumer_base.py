@@ -25,6 +25,7 @@ from kcluster.client.consumer_machines import (
     with_group_protocol,
     with_offset_reset,
 )
+from kcluster.client.notes import note_empty_poll
 from kcluster.client.number_checks import SECONDS_MAX
 from kcluster.client.runners.interrupts import (
     checked_and_shielded,
@@ -474,6 +475,7 @@ class ConsumerBase(ClientRunner):
             if (error := core.take_error()) is not None:
                 raise error
             if call_timeout.is_over or (stops_at_end and self.is_at_end):
+                note_empty_poll(timeout_ms)
                 return []
             if group is not None:
                 group.reset_poll_timer(self._now_ms())

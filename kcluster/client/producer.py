@@ -228,7 +228,7 @@ class Producer(ProducerMethods):
                     topic,
                     value,
                     key,
-                    headers,
+                    headers or (),
                     partition=partition,
                     timestamp_ms=(
                         time.time_ns() // 1_000_000 if timestamp_ms is None else timestamp_ms

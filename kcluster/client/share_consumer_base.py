@@ -15,6 +15,7 @@ from kcluster.basics.forks import used_after_fork_error
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client.argument_checks import checks_arguments
 from kcluster.client.consumer_machines import new_member_id, normalize_subscription
+from kcluster.client.notes import note_empty_poll
 from kcluster.client.runners.driver import STEP_MS_MAX
 from kcluster.client.runners.interrupts import (
     HELD,
@@ -218,7 +219,10 @@ class ShareConsumerBase(ClientRunner):
         raises UsageError while a record of the last `poll` has no acknowledgement."""
         if max_records is not None and max_records < 0:
             raise ArgumentError(f"poll: max_records must be at least 0, not {max_records}")
-        return (yield from self._poll(CallTimeout(timeout_ms), max_records))
+        records = yield from self._poll(CallTimeout(timeout_ms), max_records)
+        if not records:
+            note_empty_poll(timeout_ms)
+        return records
 
     def _on_interrupted_poll(self, records: list[AcquiredRecord]) -> None:
         """Put back the records of an interrupted `poll`, so that the next `poll` returns them."""

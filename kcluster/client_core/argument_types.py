@@ -80,8 +80,10 @@ Configs: TypeAlias = Mapping[str, str | float | bool]
 """Configs by Kafka's names, such as `{"retention.ms": 1000}`."""
 KeyOrValue: TypeAlias = bytes | bytearray | memoryview | str | Mapping[str, Any] | list[Any] | None
 """Text is written as UTF-8, and a dict or a list as compact JSON."""
-Headers: TypeAlias = Sequence[tuple[str, bytes | str | None]] | Mapping[str, bytes | str | None]
-"""The headers of a record, as pairs or as a dict. Text is written as UTF-8."""
+Headers: TypeAlias = (
+    Sequence[tuple[str, bytes | str | None]] | Mapping[str, bytes | str | None] | None
+)
+"""The headers of a record, as pairs or a dict. None means no headers. Text is written as UTF-8."""
 
 
 def partition_number(topic: str, partition: int | PartitionLike) -> int:

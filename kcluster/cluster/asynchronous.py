@@ -467,6 +467,7 @@ class AsyncTopic:
 
     send = _wrap_topic_method(Topic.send)
     records = _wrap_topic_method(Topic.records)
+    assert_stays_empty = _wrap_topic_method(Topic.assert_stays_empty)
 
     async def leader(self, partition: int | PartitionLike = 0) -> int:
         """The id of the broker that leads the partition; -1 when there is none."""

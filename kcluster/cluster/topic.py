@@ -117,6 +117,7 @@ class Topic(ProcessBound, OldForkAliases):
         With `count`, this waits until there are at least `count` records, and raises ClusterTimeout
         after `timeout` seconds. Without `count`, the result has what consumers can read now. The
         default timeout is 10 s, plus the rest of the session of a broker that was killed silently.
+        To assert that no record arrives, call `assert_stays_empty`.
 
         With `isolation_level="read_committed"`, the result has no records of aborted transactions,
         and each partition ends before its first open transaction, as for `wait_for_records`.
@@ -124,6 +125,7 @@ class Topic(ProcessBound, OldForkAliases):
         "read_committed" would leave out some of them."""
         require_count("count", count or 0)
         check_choice("order", order, get_args(RecordOrder), 'order="offset"')
+        has_only_timeout = timeout is not None and not count
         if timeout is None:
             timeout = RECORDS_S + max(
                 self._cluster._connection.sessions_left_s().values(), default=0
@@ -137,6 +139,12 @@ class Topic(ProcessBound, OldForkAliases):
                 records += consumer.poll(POLL_MS, stops_at_end=len(records) >= (count or 0))
                 if clock.monotonic() > deadline:
                     raise self._too_few_records_error(records, count, timeout)
+        if has_only_timeout and not records:
+            log_note(
+                f"records(timeout={timeout:g}) has returned nothing, and does not wait for records"
+                " without a count. Pass count=1 to wait for a record, or call"
+                f" assert_stays_empty(duration={timeout:g}) to assert that none arrives."
+            )
         uncommitted = self._count_uncommitted(records, timeout) if isolation_level is None else 0
         if uncommitted:
             warn_caller(
@@ -151,6 +159,26 @@ class Topic(ProcessBound, OldForkAliases):
         if order != "offset":
             records.sort(key=lambda record: record.timestamp)
         return records
+
+    @checks_arguments
+    def assert_stays_empty(
+        self, duration: float, *, isolation_level: IsolationLevel = "read_uncommitted"
+    ) -> None:
+        """Watch the topic for `duration` seconds, and raise AssertionError as soon as it has a
+        record, including one that was written before this call.
+
+        With `isolation_level="read_committed"`, only the records that such a consumer gets count.
+        Raises ClusterTimeout if the topic cannot be read to its end after that time."""
+        duration_ms = seconds_to_ms("duration", duration)
+        with self._cluster._connection.of_thread.new_consumer(isolation_level) as consumer:
+            consumer.assign(self.name, None, OffsetSpec(OffsetSpecType.START))
+            records = consumer.poll(duration_ms)
+        if not records:
+            # An empty poll proves nothing, because a partition may have been unavailable.
+            records = self.records(order="offset", isolation_level=isolation_level)
+        if records:
+            values = [record.value for record in records[:SHOWN_MAX]]
+            raise AssertionError(f"topic {self.name} is not empty; its records include {values}")
 
     def _count_uncommitted(self, records: list[ConsumerRecord], timeout: float) -> int:
         """Read the topic again with read_committed, and return how many of these records are left

@@ -65,6 +65,9 @@ class ClusterPool:
         `warning` is the category for tests that leave a client connected."""
         self._config = config
         self._warning = warning
+        self._leaked_ids: set[str] = set()
+        """The client ids that a warning has named. A leaked client can outlive its cluster, and
+        reach a later one that has the same port."""
         self._run = read_inherited_run()
         """What `kcluster run` or `kcluster chaos run` says, if it has started these tests."""
         self._session_cluster: Cluster | None = None
@@ -141,7 +144,7 @@ class ClusterPool:
                 yield shared.cluster
         finally:
             self._idle[key] = shared
-            shared.warn_of_leaked_clients(test, self._warning)
+            shared.warn_of_leaked_clients(test, self._warning, self._leaked_ids)
 
     def _reset_inherited_cluster(self, test: pytest.Item) -> SharedCluster:
         """Return the cluster of the `kcluster run` command that has started these tests, after a

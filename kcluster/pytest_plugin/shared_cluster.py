@@ -19,13 +19,12 @@ OpenConnections = dict[tuple[int, int], ClientConnection]
 
 
 class SharedCluster:
-    """A running cluster, and the connections that earlier tests have left open."""
+    """A running cluster, and the connections for which no test is responsible."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster: Final = cluster
         self._bootstrap: Final = cluster.bootstrap
-        self._left_open: OpenConnections = {}
-        """The connections that were open at the end of the last test."""
+        self._ignored: OpenConnections = {}
 
     def reset(self, test: pytest.Item) -> bool:
         """Reset the cluster for this test, and return whether it can be reused.
@@ -54,24 +53,34 @@ class SharedCluster:
 
     def ignore_current_clients(self) -> None:
         """Do not warn of the clients that are connected now."""
-        self._left_open = self._client_connections()
+        self._ignored = self._client_connections()
 
-    def warn_of_leaked_clients(self, test: pytest.Item, warning: type[Warning]) -> None:
+    def warn_of_leaked_clients(
+        self, test: pytest.Item, warning: type[Warning], leaked_ids: set[str]
+    ) -> None:
         """Call this at the end of a test.
 
         It warns of clients that the test has left connected, because they can create topics and
-        join groups while the next test runs."""
+        join groups while the next test runs. It adds their client ids to `leaked_ids`, and skips
+        the ids that are there already, because a leaked client opens new connections in later
+        tests."""
+
+        def new_leaks() -> list[ClientConnection]:
+            return [
+                connection
+                for key, connection in self._client_connections().items()
+                if key not in self._ignored and connection.client_id not in leaked_ids
+            ]
+
         try:
-            clock.wait_until(
-                lambda: not self._client_connections().keys() - self._left_open, CLOSING_S, POLL_S
-            )
-            current = self._client_connections()
+            clock.wait_until(lambda: not new_leaks(), CLOSING_S, POLL_S)
+            leaks = new_leaks()
         except KclusterError:
             return  # the test has closed the cluster, or broken it
-        new = {client_text(current[key]) for key in current.keys() - self._left_open}
-        self._left_open = current
-        if new:
-            what = f"Kafka clients are still connected after the test: {'; '.join(sorted(new))}"
+        if leaks:
+            leaked_ids.update(connection.client_id for connection in leaks)
+            names = "; ".join(sorted(set(map(client_text, leaks))))
+            what = f"Kafka clients are still connected after the test: {names}"
             test.warn(warning(f"{what}. Close them, because they can disturb the next test."))
 
     def _client_connections(self) -> OpenConnections:

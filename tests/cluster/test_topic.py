@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 import warnings
 from functools import reduce
 from typing import Any
@@ -10,7 +11,7 @@ from typing import Any
 import pytest
 
 from kcluster import AsyncCluster, Cluster
-from kcluster.cluster import Topic
+from kcluster.cluster import ClusterTimeout, Topic
 from kcluster.errors import ArgumentError, InvalidInput
 
 pytestmark = [pytest.mark.live, pytest.mark.filterwarnings("error:records")]
@@ -116,3 +117,60 @@ def test_records_of_an_open_transaction_cause_a_warning(cluster: Cluster) -> Non
 def test_an_unknown_isolation_level_is_refused(cluster: Cluster) -> None:
     with pytest.raises(InvalidInput, match="isolation_level cannot be 'committed'"):
         cluster.topic("orders").records(isolation_level="committed")
+
+
+def test_none_means_no_headers(cluster: Cluster) -> None:
+    orders = cluster.topic("orders")
+    with cluster.producer() as producer:
+        # The first record waits for metadata, and text takes the path that converts arguments.
+        for value in (b"first", b"later", "text"):
+            producer.wait(producer.send("orders", value, headers=None))
+    orders.send("book", headers=None)
+
+    async def send() -> None:
+        with AsyncCluster.of(cluster) as async_cluster:
+            async with async_cluster.producer() as producer:
+                await producer.send("orders", b"async", headers=None)
+
+    asyncio.run(send())
+    assert [list(record.headers) for record in orders.records()] == [[]] * 5
+
+
+def test_an_empty_topic_is_watched_for_the_whole_duration(cluster: Cluster) -> None:
+    orders = cluster.topic("orders", num_partitions=3)
+    began = time.monotonic()
+    orders.assert_stays_empty(duration=0.5)
+    assert time.monotonic() - began >= 0.49
+
+
+def test_a_late_or_an_earlier_record_fails_the_assertion(cluster: Cluster) -> None:
+    orders = cluster.topic("orders", num_partitions=3)
+    with cluster.producer(linger_ms=300) as producer:
+        producer.send(orders, "late", partition=2)
+        for duration in (3600, 0):
+            with pytest.raises(AssertionError, match=r"orders is not empty.*b'late'"):
+                orders.assert_stays_empty(duration)
+
+
+def test_an_aborted_record_fails_the_assertion_by_default(cluster: Cluster) -> None:
+    orders = cluster.topic("orders")
+    with (
+        cluster.producer(transactional_id="shop") as producer,
+        producer.transaction() as transaction,
+    ):
+        producer.wait(producer.send(orders, "aborted"))
+        transaction.abort()
+    orders.assert_stays_empty(0.1, isolation_level="read_committed")
+    with pytest.raises(AssertionError, match="aborted"):
+        orders.assert_stays_empty(0.1)
+
+
+def test_a_topic_that_cannot_be_read_does_not_count_as_empty(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kcluster.cluster.topic.RECORDS_S", 0.3)
+    orders = cluster.topic("orders", num_partitions=2, replication_factor=1)
+    orders.send("hidden", partition=0)
+    cluster.kill(orders.leader)
+    with pytest.raises(ClusterTimeout, match="not read to its end"):
+        orders.assert_stays_empty(0.1)

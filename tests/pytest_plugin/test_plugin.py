@@ -234,3 +234,68 @@ def test_the_summary_names_dropped_records_and_a_changed_order(
             "  in *::test_order",
         ]
     )
+
+
+def test_calls_that_have_not_waited_are_noted(run: Run, pytester: pytest.Pytester) -> None:
+    pytester.makepyfile(
+        """
+        def test_records(kcluster):
+            assert kcluster.topic("orders").records(timeout=50) == []
+
+        def test_harmless(kcluster):
+            orders = kcluster.topic("orders")
+            with kcluster.consumer(orders) as consumer:
+                consumer.poll(3.0)
+            orders.records()
+            orders.assert_stays_empty(0)
+            orders.send("book")
+            orders.records(timeout=40)
+
+        def test_seconds(kcluster):
+            with kcluster.consumer(kcluster.topic("orders")) as consumer:
+                assert consumer.poll(timeout=0.004)
+
+        def test_consumer(kcluster):
+            with kcluster.consumer(kcluster.topic("orders")) as consumer:
+                assert consumer.poll(5.0)
+
+        def test_share_consumer(kcluster):
+            with kcluster.share_consumer(kcluster.topic("orders"), group_id="g") as consumer:
+                assert consumer.poll(6.0)
+        """
+    )
+    result = run(None, "-o", "kcluster_brokers=1")
+    result.assert_outcomes(passed=2, failed=3)
+    noted = re.findall(r"^(\S+) has returned no", result.stdout.str(), re.MULTILINE)
+    assert noted == ["poll(5.0)", "poll(6.0)", "records(timeout=50)"]
+    result.stdout.fnmatch_lines(
+        ["*after 5 ms*poll(timeout=5).", "*assert_stays_empty(duration=50)*", "*::test_records"]
+    )
+
+
+def test_a_leaked_client_is_blamed_only_on_its_own_test(
+    run: Run, pytester: pytest.Pytester
+) -> None:
+    pytester.makepyfile(
+        """
+        left = []
+
+        def test_leaks(kcluster):
+            left.append(kcluster.admin(client_id="first"))
+            left[0].topics()
+
+        def test_disconnects_it(kcluster):
+            kcluster.kill(1)
+
+        def test_sees_it_reconnect(kcluster):
+            left[0].topics()
+
+        def test_leaks_another(kcluster):
+            left.append(kcluster.admin(client_id="second"))
+            left[1].topics()
+        """
+    )
+    result = run(None, "-o", "kcluster_brokers=1")
+    result.assert_outcomes(passed=4)
+    assert re.findall(r"client id '(first|second)'", result.stdout.str()) == ["first", "second"]
+    result.stdout.fnmatch_lines(["*::test_leaks", "*'first'*", "*_another", "*'second'*"])
