@@ -146,15 +146,17 @@ test-catalogue: $(TEST_READY) postgres-package
 		tests/live/trials/test_catalogue.py::$(if $(ALL_TRIALS),$(ALL_TRIALS_TEST),$(OWN_TRIALS_TEST))
 	$(PY) -m pytest -n 4 --maxschedchunk 1 tests/live/trials/test_table_services.py
 
-# The examples and the manual of an earlier release, against this package. PREVIOUS is its tag or
-# its commit; the default is 0.3.0. Its package is left out, so that nothing can import it.
+# The tests, the signatures, the examples and the manual of an earlier release, against this package.
+# PREVIOUS is its tag or its commit; the default is 0.3.0. Its package is moved aside, so that mypy
+# can read it and nothing imports it. TESTS narrows the checks.
 PREVIOUS ?= d8faf255
 test-previous: $(TEST_READY)
-	rm -rf build/previous && mkdir -p build/previous
-	git archive --output build/previous/files.tar $(PREVIOUS) README.md docs examples
+	rm -rf build/previous && mkdir -p build/previous/package
+	git archive --output build/previous/files.tar $(PREVIOUS)
 	tar -xf build/previous/files.tar -C build/previous
+	mv build/previous/kcluster build/previous/package
 	KCLUSTER_TEST_PREVIOUS=build/previous $(PY) -m pytest -n 3 --maxschedchunk 1 -ra \
-		tests/compat/previous
+		$(or $(TESTS),tests/compat/previous)
 
 # Each case has a cluster of its own, and mostly waits. A case of the figures also has a TUI and
 # steady clients, so fewer of them run at once.

@@ -1,0 +1,174 @@
+"""Prints a program that uses each public name of the package in the current directory.
+
+    python calls.py docs/reference/python-api.md
+
+mypy reads the package, so the program has what a user's type checker saw: also the constructors of
+dataclasses, overloads, and the keys of `**options`. Each line is a function with one use. Its
+parameters have the released types of the arguments, and it returns the released type of the result.
+A comment at its end names what it uses. A member is public if the given page lists its name.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from mypy import build, nodes, types
+from mypy.modulefinder import BuildSource
+from mypy.options import Options
+from mypy.subtypes import find_member
+from mypy.typevars import fill_typevars_with_any
+
+PACKAGES = ("kcluster", "kcluster.client", "kcluster.cluster")
+
+OTHER_CLASSES = (
+    "kcluster.cluster.asynchronous.AsyncFaults",
+    "kcluster.cluster.asynchronous.AsyncInjectedFault",
+    "kcluster.cluster.chaos.Chaos",
+    "kcluster.cluster.faults.Faults",
+    "kcluster.cluster.faults.InjectedFault",
+    "kcluster.errors.KclusterError",
+    "kcluster.supervisor_client.client_settings.ClientSettings",
+)
+"""The reference of 0.3.0 lists these classes, although none of its `PACKAGES` exports them."""
+
+SPECIAL_METHOD = re.compile(r"__(a?enter|a?exit|a?iter|a?next|await|getitem|len)__")
+
+
+def public_names() -> dict[str, nodes.SymbolNode]:
+    """Return the definition of each public name, by the path with which a program imports it."""
+    options = Options()
+    options.incremental = False
+    options.implicit_reexport = False
+    sources = [BuildSource(f"{name.replace('.', '/')}/__init__.py", name) for name in PACKAGES]
+    modules = build.build(sources, options).files
+    paths = [f"{package}.{name}" for package in PACKAGES for name in modules[package].names]
+    names = {}
+    for path in (*paths, *OTHER_CLASSES):
+        module, _, name = path.rpartition(".")
+        symbol = modules[module].names[name]
+        is_definition = isinstance(symbol.node, nodes.TypeInfo | nodes.TypeAlias | nodes.FuncDef)
+        if is_definition and symbol.module_public and not name.startswith("_"):
+            names[path] = symbol.node
+    return names
+
+
+class Program:
+    def __init__(self, names: dict[str, nodes.SymbolNode], reference: str) -> None:
+        self._names = names
+        self._members = set(re.findall(r"^(?:#### \w+\.|- `)(\w+)", reference, re.MULTILINE))
+        self._paths = {node.fullname: path for path, node in names.items()}
+        self._modules = {"typing"} | {path.rpartition(".")[0] for path in names}
+
+    def text(self) -> str:
+        uses = dict.fromkeys(self._uses())
+        imports = [f"import {module}" for module in sorted(self._modules)]
+        functions = [f"def use_{number}{use}" for number, use in enumerate(uses)]
+        return "\n".join(imports + functions)
+
+    def _uses(self) -> Iterator[str]:
+        for path, node in self._names.items():
+            yield f"() -> object: return {path}  # {path}"
+            if isinstance(node, nodes.FuncDef):
+                yield from self._uses_of(path, node.type, subject=path)
+            elif isinstance(node, nodes.TypeInfo):
+                yield from self._uses_of_class(node)
+
+    def _uses_of_class(self, info: nodes.TypeInfo) -> Iterator[str]:
+        path = self._paths[info.fullname]
+        instance = fill_typevars_with_any(info)
+        if isinstance(instance, types.TupleType):
+            instance = instance.partial_fallback
+        own_classes = [base for base in info.mro if base.fullname.startswith("kcluster.")]
+        for name in sorted({name for base in own_classes for name in base.names}):
+            subject = f"{path}.{name}"
+            if info.is_enum and name in info.enum_members:
+                yield f"() -> {path}: return {subject}  # {subject}"
+            elif name in ("__init__", "__new__") and not info.is_abstract:
+                method = find_member(name, instance, instance)
+                for signature in method.items:
+                    constructor = signature.copy_modified(ret_type=instance)
+                    yield from self._uses_of(path, constructor, subject=subject)
+            elif name in self._members or SPECIAL_METHOD.fullmatch(name):
+                member = find_member(name, instance, instance)
+                if isinstance(member, types.Instance) and member.type.get("__get__"):
+                    member = find_member("__get__", member, member).ret_type
+                yield from self._uses_of(f"_self.{name}", member, subject=subject, owner=path)
+
+    def _uses_of(
+        self, expression: str, kind: types.Type, *, subject: str, owner: str = "None"
+    ) -> Iterator[str]:
+        """Read an attribute, or call each overload of a function."""
+        if not isinstance(kind, types.FunctionLike):
+            yield f"(_self: {owner}) -> {self._annotation(kind)}: return {expression}  # {subject}"
+            return
+        for overload in kind.items:
+            signature = overload.with_unpacked_kwargs()
+            result = self._annotation(signature.ret_type)
+            parameters = "".join(
+                f", a{index}: {self._annotation(argument)}"
+                for index, argument in enumerate(signature.arg_types)
+            )
+            for arguments in argument_lists(signature):
+                call = f"{expression}({', '.join(arguments)})"
+                yield f"(_self: {owner}{parameters}) -> {result}: return {call}  # {subject}"
+
+    def _annotation(self, kind: types.Type) -> str:
+        """Write a type as a program would. Type variables and recursive aliases become `Any`."""
+        if isinstance(kind, types.TypeAliasType) and kind.is_recursive:
+            return "typing.Any"
+        match kind := types.get_proper_type(kind):
+            case types.NoneType():
+                return "None"
+            case types.UnionType():
+                return f"typing.Union[{self._annotations(kind.items)}]"
+            case types.LiteralType():
+                return f"typing.Literal[{kind.value_repr()}]"
+            case types.TypeType():
+                return f"type[{self._annotation(kind.item)}]"
+            case types.TupleType() if kind.partial_fallback.type.is_named_tuple:
+                return self._annotation(kind.partial_fallback)
+            case types.TupleType():
+                return f"tuple[{self._annotations(kind.items)}]"
+            case types.CallableType():
+                taken = "..." if kind.is_ellipsis_args else f"[{self._annotations(kind.arg_types)}]"
+                return f"typing.Callable[{taken}, {self._annotation(kind.ret_type)}]"
+            case types.Instance() if kind.type.fullname == "builtins.tuple":
+                return f"tuple[{self._annotations(kind.args)}, ...]"
+            case types.Instance():
+                path = self._paths.get(kind.type.fullname, kind.type.fullname)
+                self._modules.add(path.rpartition(".")[0])
+                return f"{path}[{self._annotations(kind.args)}]" if kind.args else path
+            case types.AnyType() | types.TypeVarType():
+                return "typing.Any"
+        raise NotImplementedError(f"calls.py cannot write the type {kind}")
+
+    def _annotations(self, kinds: Iterable[types.Type]) -> str:
+        return ", ".join(map(self._annotation, kinds))
+
+
+def argument_lists(signature: types.CallableType) -> Iterator[list[str]]:
+    """Yield the required arguments alone, all that can be given by position, and each keyword.
+
+    Each keyword has a call of its own, because an old and a new name may exclude each other.
+    """
+    kinds = dict(enumerate(signature.arg_kinds))
+    by_name = {
+        index: f"{name}=a{index}" if name else f"a{index}"
+        for index, name in enumerate(signature.arg_names)
+    }
+    required = [by_name[index] for index, kind in kinds.items() if kind.is_required()]
+    yield required
+
+    by_position = [f"a{index}" for index, kind in kinds.items() if kind.is_positional(star=True)]
+    yield by_position + [by_name[index] for index, kind in kinds.items() if kind == nodes.ARG_NAMED]
+
+    for index, kind in kinds.items():
+        if kind.is_optional() and signature.arg_names[index]:
+            yield [*required, by_name[index]]
+
+
+if __name__ == "__main__":
+    print(Program(public_names(), Path(sys.argv[1]).read_text("utf-8")).text())
