@@ -233,8 +233,8 @@ class ProducerBase(ClientRunner):
         self, timeout: float = CLOSE_S, *, has_timed_out: bool = False
     ) -> Waiting[None]:
         """Flush at the end of a producer, also the records that callbacks send meanwhile. Raises
-        ApiError if a record may not have been written. `has_timed_out` says that the caller has
-        already waited in vain."""
+        ApiError if a record may not have been written. `has_timed_out` says that the caller's own
+        flush has timed out already."""
         deadline = Deadline(timeout * 1000)
         while not has_timed_out and (yield from self._impl_flush(deadline.left_ms / 1000)):
             if not self._core.unfinished_count():
