@@ -19,6 +19,7 @@ producer continues. A producer with a transactional id cannot be used in the chi
 
 from __future__ import annotations
 
+import inspect
 import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
@@ -150,7 +151,12 @@ class Producer(ProducerMethods):
         are dropped, and the logger `kcluster` says so. It also names an unread failure."""
         try:
             if timeout is not None and not (self._is_forked_copy or self._is_closed):
-                self._run(self._deliver_all(timeout))
+                began = clock.monotonic()
+                # A subclass may have a `flush` without a timeout.
+                arguments = [timeout] if inspect.signature(self.flush).parameters else []
+                has_timed_out = self.flush(*arguments) is False
+                spent = clock.monotonic() - began
+                self._run(self._deliver_all(timeout, spent=spent, has_timed_out=has_timed_out))
         finally:
             self._close_and_note_losses("call close(timeout=10), or end a `with` block normally")
 

@@ -230,12 +230,12 @@ class ProducerBase(ClientRunner):
                     raise ApiError(event.code, event.message)
 
     def _deliver_all(
-        self, timeout: float = CLOSE_S, *, has_timed_out: bool = False
+        self, timeout: float = CLOSE_S, *, spent: float = 0, has_timed_out: bool = False
     ) -> Waiting[None]:
         """Flush at the end of a producer, also the records that callbacks send meanwhile. Raises
         ApiError if a record may not have been written. `has_timed_out` says that the caller's own
-        flush has timed out already."""
-        deadline = Deadline(timeout * 1000)
+        flush has timed out already, and `spent` how many seconds of `timeout` it has taken."""
+        deadline = Deadline(max(timeout - spent, 0) * 1000)
         while not has_timed_out and (yield from self._impl_flush(deadline.left_ms / 1000)):
             if not self._core.unfinished_count():
                 self.raise_failure()

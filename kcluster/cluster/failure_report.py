@@ -79,7 +79,7 @@ def _skipped_lines(cluster: Cluster, since_ns: int) -> Iterator[str]:
     if places:
         yield (
             "A group without committed offsets begins at the end of the log by default. Set"
-            " auto.offset.reset=earliest in the consumer, or wait for the group before you send."
+            " auto.offset.reset=earliest in the consumer, or send only when it has begun to fetch."
         )
 
 

@@ -15,6 +15,7 @@ import msgspec
 
 from kcluster.basics import clock
 from kcluster.basics.partitions import TopicPartition
+from kcluster.client.notes import log_note
 from kcluster.client_core.results import SHARE, Group
 from kcluster.cluster.connection import ClusterConnection
 from kcluster.cluster.local_connection import LocalConnection
@@ -36,7 +37,7 @@ def wait_for_positions(connection: ClusterConnection, stable: Group, limit_s: fl
     """Wait until each assigned partition has a committed offset, or is fetched by its member.
 
     Return the last description in which the group was stable with the same number of members. This
-    raises no error when the time is over, or when a broker does not respond."""
+    raises no error when the time is over, or when a broker does not respond, but logs a note."""
     limit_s = min(limit_s, POSITIONS_S if connection.is_local else EXISTING_KAFKA_S)
     deadline = clock.monotonic() + limit_s
     # An earlier fetch proves nothing, because a member gives up its positions in a rebalance.
@@ -46,15 +47,20 @@ def wait_for_positions(connection: ClusterConnection, stable: Group, limit_s: fl
             groups = _describe_groups(connection, stable.group)
             group = next((group for group in groups if group.group == stable.group), None)
             if group is None or not group.members:
-                break
+                return stable
             if group.state != "Stable" or len(group.members) != len(stable.members):
                 assigned_ms = clock.monotonic_ms()
             elif group.members != stable.members:
                 assigned_ms = clock.monotonic_ms()
                 stable = msgspec.structs.replace(group, partitions=[])
             elif has_positions(group, groups, _fetches_since(connection, assigned_ms)):
-                break
+                return stable
         clock.sleep(POLL_S)
+    if stable.members and connection.is_local:
+        log_note(
+            f"The wait for group {stable.group!r} has ended before all its members were seen to"
+            " fetch. Without auto.offset.reset=earliest, they may skip the next records."
+        )
     return stable
 
 

@@ -179,6 +179,18 @@ class Topic(ProcessBound, OldForkAliases):
         if records:
             values = [record.value for record in records[:SHOWN_MAX]]
             raise AssertionError(f"topic {self.name} is not empty; its records include {values}")
+        if isolation_level == "read_committed" and self._has_open_transaction():
+            log_note(
+                f"assert_stays_empty has passed for topic {self.name} while a transaction was"
+                " open. Consumers may still get the records in it, and those behind it."
+            )
+
+    def _has_open_transaction(self) -> bool:
+        admin = self._cluster._connection.admin
+        partitions = [(self.name, index) for index in range(self.partitions)]
+        ends = admin.offsets(partitions)
+        stable = admin.offsets(partitions, isolation_level="read_committed")
+        return any(stable[tp].offset < end.offset for tp, end in ends.items())
 
     def _count_uncommitted(self, records: list[ConsumerRecord], timeout: float) -> int:
         """Read the topic again with read_committed, and return how many of these records are left

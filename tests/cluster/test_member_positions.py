@@ -109,11 +109,12 @@ def test_a_committed_offset_is_a_position(cluster: Cluster) -> None:
 
 
 @pytest.mark.usefixtures("without_limit")
-def test_the_timeout_ends_the_wait_for_positions_without_an_error(cluster: Cluster) -> None:
+def test_the_timeout_ends_the_wait_for_positions_without_an_error(cluster: Cluster, caplog) -> None:
     cluster.topic("orders", 1)
     with member(cluster, "billing"):
         wait_until(lambda: cluster._own_admin.describe_group("billing").state == "Stable")
         assert cluster.wait_for_group("billing", timeout=0.1).state == "Stable"
+    assert "they may skip the next records" in caplog.text
 
 
 @pytest.mark.usefixtures("without_limit")

@@ -165,6 +165,16 @@ def test_an_aborted_record_fails_the_assertion_by_default(cluster: Cluster) -> N
         orders.assert_stays_empty(0.1)
 
 
+def test_records_behind_an_open_transaction_are_noted(cluster: Cluster, caplog) -> None:
+    orders = cluster.topic("orders")
+    orders.assert_stays_empty(0, isolation_level="read_committed")
+    assert "transaction" not in caplog.text
+    with cluster.producer(transactional_id="shop") as producer, producer.transaction():
+        producer.wait(producer.send(orders, "open"))
+        orders.assert_stays_empty(0, isolation_level="read_committed")
+    assert "while a transaction was open" in caplog.text
+
+
 def test_a_topic_that_cannot_be_read_does_not_count_as_empty(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

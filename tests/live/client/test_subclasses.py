@@ -35,6 +35,23 @@ def test_the_end_of_a_block_delivers_what_an_overridden_flush_sends(way: Way) ->
         assert [record.value for record in consumer.read_to_end()] == [b"blocking", b"async"]
 
 
+def test_close_with_a_timeout_delivers_what_an_overridden_flush_sends(way: Way) -> None:
+    topic = way.topic(partitions=1)
+
+    class WithTimeout(Producer):
+        def flush(self, timeout):
+            self.send(topic, f"{timeout:g}")
+
+    class WithoutTimeout(Producer):
+        def flush(self):
+            self.send(topic, "none")
+
+    WithTimeout(**way.where).close(timeout=20)
+    WithoutTimeout(**way.where).close(timeout=20)
+    with Consumer(topics=topic, **way.where) as consumer:
+        assert [record.value for record in consumer.read_to_end()] == [b"20", b"none"]
+
+
 def test_the_end_of_a_block_fails_if_an_overridden_flush_has_timed_out(way: Way) -> None:
     class TimingOut(Producer):
         def flush(self):
