@@ -153,6 +153,8 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     changed_source_tables: list[str] = []
     """The tables of the real databases of `--postgres` to which somebody, perhaps the program, has
     written during the test, such as "shop: public.orders". They do not change the verdict."""
+    trial_gaps: list[str] = []
+    """What the trials cannot find with the kinds of output that this program has."""
 
 
 # Old names; see kcluster/old_names.

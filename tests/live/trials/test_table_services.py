@@ -14,7 +14,7 @@ import sys
 import psycopg
 import pytest
 
-from tests.live.trials.catalogue_entry import BROKEN, HELD
+from tests.live.trials.catalogue_entry import BROKEN, HELD, ONCE, SOON
 from tests.support.commands import program as kcluster_program
 from tests.support.live import table_services
 
@@ -51,6 +51,11 @@ SERVICES = {
     "skips-rare-statement": (BROKEN, "refuse", "got a deadlock error each time"),
     "counts-attempts": (HELD, "refuse", "--ignore orders.attempts"),
     "retries-only-the-second": (BROKEN, "refuse", "orders.is_open of id"),
+    "overwrites-newer-row": (BROKEN, "zombie", "store a version with each row"),
+    "checks-version": (HELD, "zombie", "exactly-once held in 2 trials"),
+    "trusts-stored-offset": (BROKEN, "zombie", "check the stored offset"),
+    "checks-stored-offset": (HELD, "zombie", "exactly-once held in 1 trial"),
+    "locks-out-successor": (HELD, "zombie", "zombie ($DATABASE_URL) could not be tried"),
 }
 """For each service: its exit code, the trials that concern it, and a text of its report."""
 
@@ -82,6 +87,8 @@ def test_a_service_with_tables_gets_its_exit_code(name, postgres, tmp_path):
     options += ["--topic", "orders.retry", "--topic", "orders.dead"]
     options += ["--brokers", "1", "--refuse-for", "5s"]
     options += [f"--trial={trial}" for trial in trials.split()]
+    if trials == "zombie":  # A late write breaks only exactly-once.
+        options += f"{ONCE} {SOON}".split()
     program = [sys.executable, table_services.__file__, name]
     result = subprocess.run(
         [*kcluster_program(), "test-app", *options, "--", *program],

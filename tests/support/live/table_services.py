@@ -16,7 +16,7 @@ import uuid
 from collections.abc import Callable
 
 import psycopg
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer
 
 SCHEMA = """
 create table orders (
@@ -30,6 +30,7 @@ create table purchases (
     id bigint generated always as identity primary key, number int unique,
     customer_id int references customers, amount int
 );
+create table positions (part int primary key, next_offset bigint);
 create table invoices (id serial primary key, amount int);
 create sequence shipment_ids increment 50;
 create table shipments (id bigint primary key, number int unique);
@@ -316,22 +317,85 @@ def drops_known_pair(*orders):
         execute(f"insert into orders (id) values {rows}", {})
 
 
+SET_NEWEST = (
+    "insert into balances values (%(customer)s, 'EUR', %(id)s)"
+    " on conflict (customer) do update set total = excluded.total"
+)
+ADVANCE = (
+    "insert into positions values (%(partition)s, %(offset)s + 1)"
+    " on conflict (part) do update set next_offset = excluded.next_offset"
+)
+
+
+@service
+def overwrites_newer_row(order):
+    execute(SET_NEWEST, order)
+
+
+@service
+def checks_version(order):
+    execute(f"{SET_NEWEST} where balances.total < excluded.total", order)
+
+
+def add_with_offset(order, advance):
+    database = lasting_connection()
+    if database.execute(advance, order).rowcount:
+        database.execute(ADD_TO_BALANCE, order)
+    database.commit()
+
+
+@service
+def trusts_stored_offset(order):
+    add_with_offset(order, ADVANCE)
+
+
+@service
+def checks_stored_offset(order):
+    add_with_offset(order, f"{ADVANCE} where positions.next_offset <= %(offset)s")
+
+
+@service
+def locks_out_successor(order):
+    """The lock lasts as long as the connection, so no second instance writes beside this one."""
+    database = lasting_connection()
+    database.execute("select pg_advisory_lock(1)")
+    database.execute(INSERT, order)
+    database.commit()
+
+
+def seek_to_stored_offsets(consumer, partitions):
+    for partition in partitions:
+        if partition.topic == "orders":
+            query = "select coalesce(max(next_offset), %s) from positions where part = %s"
+            [partition.offset] = execute(query, [OFFSET_BEGINNING, partition.partition])
+    consumer.assign(partitions)
+
+
+def order_of(record):
+    place = {"topic": record.topic(), "partition": record.partition(), "offset": record.offset()}
+    return json.loads(record.value()) | place
+
+
 def main():
     handler = HANDLERS[sys.argv[1]]
     settings = {"group.id": "app", "auto.offset.reset": "earliest", "enable.auto.commit": False}
     consumer = Consumer({"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"], **settings})
-    consumer.subscribe(["orders", RETRY_TOPIC])
+    stores_offsets = handler in (trusts_stored_offset, checks_stored_offset)
+    callbacks = {"on_assign": seek_to_stored_offsets} if stores_offsets else {}
+    consumer.subscribe(["orders", RETRY_TOPIC], **callbacks)
     while True:
         events = consumer.consume(2 if handler is drops_known_pair else 1, 0.2)
         records = [event for event in events if not event.error()]
         if not records:
             continue
         try:
-            orders = [json.loads(record.value()) | {"topic": record.topic()} for record in records]
+            orders = list(map(order_of, records))
         except (ValueError, TypeError):
             print("skipped a malformed record")
         else:
             handler(*orders)
+        if stores_offsets:
+            continue
         for record in records:
             consumer.commit(record, asynchronous=False)
 

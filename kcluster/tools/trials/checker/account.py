@@ -37,6 +37,8 @@ class Reason(enum.Enum):
     """It differs only in a number that counts the attempts which the faults have caused."""
     OLD_VALUE = enum.auto()
     """The row was right, and a late write, such as that of a zombie, has made it old again."""
+    REMOVED_LATE = enum.auto()
+    """The row was right, and a late write has removed it. Its entry has the required result."""
 
 
 class Entry(NamedTuple):
@@ -74,6 +76,9 @@ def make_account(results: list[ResultRecord], evidence: Evidence) -> Account:
         else:
             unexplained.append(result)
     still_missing = [expected for of_row in reversed(missing.values()) for expected in of_row[::-1]]
+    if evidence.was_right_before_late_write:
+        entries += [Entry(expected, Reason.REMOVED_LATE, expected) for expected in still_missing]
+        still_missing = []
     return Account(entries, still_missing, unexplained)
 
 
@@ -108,7 +113,7 @@ class _Reasons:
             reason = Reason.MALFORMED
         elif self._is_repetition_with_new_values(result):
             reason = Reason.REPEATED
-        elif self._evidence.is_written_late(result):
+        elif self._evidence.was_right_before_late_write or self._evidence.is_written_late(result):
             reason = Reason.OLD_VALUE
         else:
             return None
@@ -129,6 +134,8 @@ class _Reasons:
         if self._malformed_left and self._is_one_more(result, expected):
             self._malformed_left -= 1
             return Reason.MALFORMED
+        if evidence.was_right_before_late_write:
+            return Reason.OLD_VALUE
         if self._has_counted_twice(result, expected):
             return Reason.REPEATED
         if evidence.counts_attempts(result, expected):

@@ -221,6 +221,24 @@ REPEATED_REQUEST: Final = FindingCause(
     "a request takes effect, its response is lost, and the program makes the request again",
     f"{REPLAY_TO_STATE.fix}; for HTTP, {REPLAY_TO_SINK.fix}",
 )
+LATE_WRITE: Final = FindingCause(
+    "an instance that was paused and has lost its partitions still writes the records that it had"
+    " read, after its successor has written them and newer ones",
+    "store a version with each row, such as the offset of its record, and check it in the write"
+    " itself, as with ON CONFLICT ... DO UPDATE ... WHERE stored.version < excluded.version; keep"
+    " the version of a deleted row, and one for each partition if several change the same row",
+)
+LATE_WRITE_WITH_OFFSETS: Final = FindingCause(
+    LATE_WRITE.text,
+    "check the stored offset in the transaction of the results: advance it first, as with UPDATE"
+    " ... WHERE next_offset <= the offset of the record, and store the results only if that has"
+    " changed a row",
+)
+LATE_REQUEST: Final = FindingCause(
+    LATE_WRITE.text,
+    f"{REPLAY_TO_SINK.fix}; a version check in the receiver works too, but --http-sink has none, so"
+    " test that with --dependency and --state",
+)
 WRITTEN_AGAIN: Final = FindingCause(
     "after a restart, the program writes stored results again, as the relay of an outbox does",
     "give each result an id, by which its readers recognise a repetition",

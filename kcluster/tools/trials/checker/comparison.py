@@ -139,7 +139,12 @@ def _explain_entry(entry: Entry, evidence: Evidence) -> Iterator[Mismatch]:
     result, reason, replaced = entry
     if reason in (Reason.OPTIONAL, Reason.MALFORMED, Reason.TOUCHED):
         return
-    if replaced is None:
+    if reason is Reason.REMOVED_LATE:
+        mismatch = Mismatch(FindingKind.WRONG_TOTALS, f"{result.text} is gone")
+    elif replaced is None and reason is Reason.OLD_VALUE:
+        # The program may still take a late row out of its inbox or outbox.
+        mismatch = Mismatch(FindingKind.WRONG_TOTALS, result.text, is_missing=evidence.ends_empty)
+    elif replaced is None:
         mismatch = Mismatch(FindingKind.DUPLICATES, result.text)
     else:
         is_final = reason in (Reason.OLD_VALUE, Reason.RETRIED)

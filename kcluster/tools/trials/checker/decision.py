@@ -27,7 +27,8 @@ class Obstacle(enum.StrEnum):
     NOT_APPLICABLE = "not-applicable"
     NOT_TRIGGERED = "not-provoked"
     TOO_LITTLE_INPUT = "inconclusive"
-    """No part of the input changes the results that the trial watches."""
+    """No part of the input changes the results that the trial watches, or a paused instance has
+    kept its successor from producing them."""
     STOPPED = enum.auto()
     """A loss in another run has ended this one."""
     NO_EFFECT = enum.auto()

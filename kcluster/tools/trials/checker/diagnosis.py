@@ -170,6 +170,8 @@ def _cause_of_surplus(
         return causes.WRITTEN_AT_START
     if difference.output not in profile.output_topics:
         is_row = difference.output in profile.database_outputs
+        if trial.causes_late_write:
+            return _cause_of_late_write(difference, profile)
         replay = causes.REPLAY_TO_STATE if is_row else causes.REPLAY_TO_SINK
         return (trial.scenario.cause_of_repetition if is_dependency else None) or replay
     is_resent = not is_dependency and kind in trial.scenario.findings_of_resending
@@ -183,6 +185,15 @@ def _cause_of_surplus(
         return causes.REPLAY
     has_offsets_inside = _was_served("TxnOffsetCommit", history, profile)
     return causes.PARTLY_OUTSIDE if has_offsets_inside else causes.OUTSIDE
+
+
+def _cause_of_late_write(difference: ResultDifference, profile: Profile) -> causes.FindingCause:
+    if difference.output not in profile.database_outputs:
+        return causes.LATE_REQUEST
+    if profile.pace.commits is CommitExtent.NONE:
+        return causes.LATE_WRITE_WITH_OFFSETS
+    is_repeated_row = difference.kind is FindingKind.DUPLICATES
+    return causes.REPLAY_TO_STATE if is_repeated_row else causes.LATE_WRITE
 
 
 def _was_served(api: str, history: History, profile: Profile) -> bool:

@@ -33,6 +33,8 @@ class Evidence:
     """Whether input removes or changes rows, so that a row too many may show a loss."""
     earlier_versions: list[ResultRecord] = field(default_factory=list)
     """Rows that the run has had, and that a late write may have overwritten."""
+    was_right_before_late_write: bool = False
+    """Whether the output had no remainder for all input when a paused instance resumed."""
     repetition: Repetition = field(default_factory=Repetition)
     has_abandoned_request: bool = False
     """Whether a request of the record has failed, and the program has never made it again."""

@@ -160,6 +160,10 @@ class OldInstanceResumes(_Event, frozen=True, kw_only=True):
     """The results in databases before that."""
 
 
+class SuccessorUnfinished(_Event, frozen=True, kw_only=True):
+    """A second instance could not finish the work while the first one was paused."""
+
+
 class TransactionsLeftOpen(_Event, frozen=True, kw_only=True):
     """The program has open transactions when it ends, or when its results are overdue."""
 
@@ -195,6 +199,7 @@ Event = (
     | FaultEnded
     | Rebalanced
     | OldInstanceResumes
+    | SuccessorUnfinished
     | TransactionsLeftOpen
     | TransactionsEnded
     | Ended

@@ -144,7 +144,7 @@ class RunComparison:
             if less and less != more:
                 trends = with_row_trends(output.with_results(more), [less]).trends | trends
         output = msgspec.structs.replace(output, trends=trends)
-        return Evidence(
+        evidence = Evidence(
             output=output,
             required=required,
             optional_count=len(ledger.given) - len(required_lines),
@@ -162,6 +162,12 @@ class RunComparison:
             failed_request_count=failed_count,
             known_words=lambda: self._known_words,
         )
+        if self._trial.causes_late_write and output.is_in_database:
+            for event in self._history.events_of(OldInstanceResumes):
+                rows = self._results_of_input(output, event.results)
+                was_right = not compare_results(rows, evidence).account.has_remainder
+                evidence = dataclasses.replace(evidence, was_right_before_late_write=was_right)
+        return evidence
 
     def _failed_request_count(self) -> float:
         """A program that is killed while its request waits has counted no attempt. A flag that it
@@ -392,8 +398,10 @@ class RunComparison:
         # A count that a repetition has raised would pass for a count of attempts.
         reasons = {entry.reason for account in accounts for entry in account.entries}
         has_unexplained = any(account.unexplained for account in accounts)
+        # A time that a harmless repetition has set would pass for a late write.
+        has_late_write = self._trial.causes_late_write and Reason.OLD_VALUE in reasons
         is_asked: dict[Question, bool] = {
-            "repetition": has_unexplained or Reason.RETRIED in reasons,
+            "repetition": has_unexplained or has_late_write or Reason.RETRIED in reasons,
             "later part": any(account.unexplained and account.missing for account in accounts),
         }
         questions = (question for question in is_asked if is_asked[question])

@@ -135,10 +135,16 @@ class Trial(msgspec.Struct, frozen=True, omit_defaults=True):
         return self.scenario.fails_output and self.target.kind is TargetKind.TOPIC
 
     @property
+    def causes_late_write(self) -> bool:
+        """Whether a paused instance writes to a dependency after another has done all the work."""
+        return self.scenario_id == "zombie" and self.target.has_relay
+
+    @property
     def is_optional(self) -> bool:
         """Whether the verdict does not need the trial to be triggered. The user has not asked for
-        the registry, and a program may need it only at its start."""
-        return self.scenario.is_optional or self.target.name == REGISTRY
+        the registry, and a program may need it only at its start. A correct program may prevent a
+        late write with a lock."""
+        return self.scenario.is_optional or self.target.name == REGISTRY or self.causes_late_write
 
 
 _TOPIC: Final = (TargetKind.TOPIC,)
@@ -302,7 +308,10 @@ SCENARIOS: Final = {
     ),
     "zombie": Scenario(
         name="zombie",
-        targets=_on(_OUTPUTS, "replaced while it is paused", causes.EARLY_COMMIT),
+        targets={
+            **_on(_OUTPUTS, "replaced while it is paused", causes.EARLY_COMMIT),
+            **_on(_RELAYS, "paused before it writes, and replaced", causes.COMMIT_BEFORE_RESPONSE),
+        },
         needs=(*_GROUP_MEMBER, Requirement.COMMITS),
         needs_later_input=True,
         starts_without_files=True,

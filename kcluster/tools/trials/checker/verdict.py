@@ -12,6 +12,7 @@ from kcluster.tools.trials.checker.check import NO_EFFECT, CheckedRun, check
 from kcluster.tools.trials.checker.decision import Circumstances, Obstacle, allows_pass, decide
 from kcluster.tools.trials.checker.diagnosis import has_manual_commits
 from kcluster.tools.trials.checker.fault_points import PointFault
+from kcluster.tools.trials.checker.gaps import find_trial_gaps
 from kcluster.tools.trials.checker.history import (
     CommitExtent,
     FaultEnded,
@@ -71,6 +72,7 @@ def judge(histories: Histories) -> Report:
         hint=problem.hint if problem else "",
         trials=[run.report for run in trials],
         points=_point_reports(runs),
+        trial_gaps=list(find_trial_gaps(histories.trials, profile)) if profile else [],
         point_gaps=histories.point_gaps,
         changed_source_tables=histories.changed_source_tables,
         omitted_trials=[name for name in NAMES if trials and name not in names],

@@ -219,6 +219,7 @@ def list_gaps(report: Report) -> list[str]:
         gaps.append("the runs were ended before all had their outcome")
     elif report.omitted_trials:
         gaps.append(f"--trial leaves out {pluralize(len(report.omitted_trials), 'trial')}")
+    gaps += report.trial_gaps
     return [*describe_source_changes(report, prefix=""), *gaps, *_point_gaps(report)]
 
 

@@ -49,6 +49,19 @@ def finish_run(run: ProgramRun, profile: Profile, references: list[History]) -> 
         raise
 
 
+def await_results(run: ProgramRun, profile: Profile) -> bool:
+    """Wait until no result is missing, without a restart. Returns False if the program exits or
+    uses up its time."""
+    reader = _ResultReader(run, profile, run.setup.histories.references)
+    for _ in run.poll_ticks("the remaining results"):
+        run.observe()
+        if reader.is_due:
+            reader.read(run.results.read_so_far)
+            if not (reader.shortfall.missing_count and reader.assess().is_waiting):
+                break
+    return not reader.shortfall.missing_count
+
+
 def _wait_for_end(run: ProgramRun, reader: _ResultReader) -> None:
     was_late = False
     was_overdue = False

@@ -4,6 +4,7 @@ context           the steps of which scenarios consist: portions of the input, f
 targets           how a topic, a relay and --break hold a request, refuse it or lose its response
 target_faults     the scenarios that work with each of these targets
 kafka_faults      the scenarios that are about Kafka itself: commits, leaders, and unusual input
+zombie            replaces an instance while it is paused, and lets it resume
 point_faults      fails one request of one record
 operations        outages of brokers, and an eviction from the group
 break_and_repair  runs the commands of --break and --repair
@@ -21,7 +22,7 @@ from kcluster.tools.trials.checker.profile import Profile
 from kcluster.tools.trials.runs.finishing import finish_run
 from kcluster.tools.trials.runs.run import open_run
 from kcluster.tools.trials.runs.shared_setup import SharedSetup
-from kcluster.tools.trials.scenario_steps import kafka_faults, operations, target_faults
+from kcluster.tools.trials.scenario_steps import kafka_faults, operations, target_faults, zombie
 from kcluster.tools.trials.scenario_steps.context import TrialContext
 from kcluster.tools.trials.scenario_steps.target_faults import GRACE_S, STILL_HELD_S
 from kcluster.tools.trials.scheduling.trial_planning import InputPhases
@@ -38,7 +39,7 @@ STEPS: Final[dict[str, Callable[[TrialContext], None]]] = {
     "leader": kafka_faults.kill_leader,
     "overtake": kafka_faults.delay_and_fail_write,
     "lost-answer": target_faults.lose_response,
-    "zombie": kafka_faults.resume_zombie,
+    "zombie": zombie.resume_zombie,
     "first-commit": kafka_faults.kill_before_first_commit,
     "deploy": partial(target_faults.deploy_during_write, overlaps=True, held_s=STILL_HELD_S),
     "deploy-sigterm": partial(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import signal
 from typing import Final
 
 from kcluster.basics.partitions import TopicPartition
@@ -17,13 +16,11 @@ from kcluster.tools.trials.runs.run import QUIET_S, never
 from kcluster.tools.trials.scenario_steps.context import (
     COMMITS,
     UNTIL_HEALED_S,
-    FaultNotTriggered,
     TrialContext,
     count_hits,
     inject_faults,
 )
 from kcluster.tools.trials.scenario_steps.targets import RelayTarget
-from kcluster.tools.trials.scheduling.trial_planning import TrialNotApplicable
 
 OVERTAKE_S: Final = 2
 OVERTAKE_PORTIONS: Final = 12
@@ -35,7 +32,7 @@ that has not read a response sends its records again, and so loses none even wit
 GARBAGE: Final = InputRecord(0, b"this is not JSON \xff", b"kcluster-garbage")
 
 
-# --- the program is killed or paused --------------------------------------------------------
+# --- the program is killed ------------------------------------------------------------------
 
 
 def kill_before_commit(context: TrialContext) -> None:
@@ -90,38 +87,6 @@ def kill_before_first_commit(context: TrialContext) -> None:
     run.kill()
     run.send_input(context.phases.before + context.phases.under)
     run.restart()
-
-
-def resume_zombie(context: TrialContext) -> None:
-    """Pause one instance while a second one does its work, and see what the first does when it
-    resumes."""
-    run = context.run
-    old = run.instance
-    context.run_until_fault_point()
-    if context.profile.target_topics:
-        with context.fail_all_writes(error="NOT_ENOUGH_REPLICAS") as faults:
-            context.feed_until_write_fault(faults)
-            old.signal(signal.SIGSTOP)
-    else:
-        with context.fail_commits(error="COORDINATOR_LOAD_IN_PROGRESS") as faults:
-            context.feed_until_commit_fault(faults)
-            old.signal(signal.SIGSTOP)
-    run.expire_client_sessions()
-    run.abort_open_transactions()
-    run.note("it is paused while it waits to retry a request, and loses its partitions")
-    run.add_instance()
-    run.launch("second-instance")
-    if why_not := run.await_reading():
-        if run.instance.exit_code is not None:
-            why = "a second instance exits when it is started while the first runs"
-            raise TrialNotApplicable(why)
-        raise FaultNotTriggered(f"a second instance did not take over: {why_not}")
-    context.end_fault()
-    run.await_processed(QUIET_S)
-    run.note(run.with_offsets("a second instance has taken over, and the first one resumes"))
-    context.read_state_before_resuming()
-    old.signal(signal.SIGCONT)
-    run.wait(lambda: old.exit_code is not None, run.plan.settle / 2)
 
 
 # --- a write is late, or is lost with its leader --------------------------------------------
