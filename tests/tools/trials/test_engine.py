@@ -425,6 +425,14 @@ def test_what_was_proved_stays_in_the_report_when_all_runs_are_ended(
     assert report["problem"]
 
 
+@pytest.mark.parametrize("options", [(), ("--last-value", "out")])
+def test_a_hint_suggests_last_values_unless_they_are_compared(app: Scripted, options) -> None:
+    app.references = [results(), results(range(3))]
+    hint = app.report(*options)[1]["hint"]
+    assert "--results" in hint
+    assert ("--last-value" in hint) is (not options)
+
+
 @pytest.mark.parametrize("option", ["--results", "--last-value"])
 def test_a_misspelled_output_gives_no_verdict(app: Scripted, option: str) -> None:
     code, report = app.report(option, "uot")

@@ -226,8 +226,9 @@ def test_later_input_that_may_have_covered_a_loss_does_not_count_as_withstood(ap
     app.references = [results([0] * COUNT)] * 3
     script = {"has_later_input": True, "lifetimes": [finishes({"out": app.references[0]})]}
     app.at_points[f"{BEGIN} failed once"] = lambda *_: script
-    code, printed, _ = app.command("--trial", "refuse")
+    code, printed, notes = app.command("--trial", "refuse")
     assert (code, "later records have followed" in printed) == (0, True)
+    assert f"{BEGIN} failed once: inconclusive: the fault was injected" in notes
 
 
 def test_points_do_not_make_up_for_a_trial_that_was_not_triggered(app: Scripted):

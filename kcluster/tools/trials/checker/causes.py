@@ -20,6 +20,14 @@ _CHANGES_OF_COMMITS: Final = (
     Change.TRANSACTION,
 )
 
+_SAVE_POSITION: Final = (
+    "the program commits no offsets to Kafka, so for it, to commit means to save its own position"
+)
+_MOVE_POSITION: Final = (
+    "the program commits no offsets to Kafka yet, so let it read in a group, and continue from that"
+    " group's offsets (at first from the start of the log) in place of a position of its own"
+)
+
 
 class FindingCause(msgspec.Struct, frozen=True):
     text: str
@@ -35,7 +43,11 @@ class FindingCause(msgspec.Struct, frozen=True):
     """The cause that is reported instead if the program reads in a share group."""
 
     def fix_for(
-        self, clients: Collection[ClientProfile], *, has_manual_commits: bool = False
+        self,
+        clients: Collection[ClientProfile],
+        *,
+        has_manual_commits: bool = False,
+        has_commits: bool = True,
     ) -> str:
         """Return the fix, with the words of each library or framework that may have the cause. A
         setting that the program is known to have is left out."""
@@ -44,15 +56,23 @@ class FindingCause(msgspec.Struct, frozen=True):
         change = self.change
         if change is Change.COMMIT_AFTER_WRITE and readers and not writers:
             change = Change.COMMIT_AFTER_WORK  # The program has no producer to wait for.
+        parts = [self.fix]
+        # A framework such as Spark keeps the position itself, and its words say how.
+        has_own_position = not has_commits and not any(client.framework for client in clients)
+        if has_own_position and change is Change.TRANSACTION:
+            parts.append(_MOVE_POSITION)
+        elif has_own_position and change in _CHANGES_OF_COMMITS:
+            parts.append(_SAVE_POSITION)
+            change = None  # The library's calls would commit offsets that the program never reads.
+        may_auto_commit = has_commits and not has_manual_commits
         is_needed = {
             Change.ACKS_ALL: self.needs_acks_all and any(client.acks != -1 for client in writers),
-            Change.MANUAL_COMMITS: change in _CHANGES_OF_COMMITS and not has_manual_commits,
+            Change.MANUAL_COMMITS: change in _CHANGES_OF_COMMITS and may_auto_commit,
             Change.TRANSACTIONAL_ID: change is Change.TRANSACTION
             and not any(client.is_transactional for client in writers),
         }
         changes = [setting for setting in is_needed if is_needed[setting]]
         changes += [change] if change else []
-        parts = [self.fix]
         for name, words in _words_by_name(readers if self.is_of_reader else writers).items():
             # For a library that the program calls itself, only the setting would be news.
             if changes == [Change.COMMIT_AFTER_WORK] and Change.MANUAL_COMMITS in words:
@@ -339,6 +359,7 @@ def explain_cause(
     is_share_group: bool,
     *,
     has_manual_commits: bool = False,
+    has_commits: bool = True,
 ) -> tuple[str, str]:
     """Return the text of a cause with what the brokers have seen, and its fix for this program."""
     if is_share_group:
@@ -347,5 +368,5 @@ def explain_cause(
     summaries = {client.consumer_summary for client in readers} if cause is UNCOMMITTED else set()
     if cause in (WEAK_ACKS, NO_ACKS, NO_IDEMPOTENCE, REPLAY, OUTSIDE):
         summaries = {client.producer_summary for client in clients if client.acks is not None}
-    fix = cause.fix_for(clients, has_manual_commits=has_manual_commits)
+    fix = cause.fix_for(clients, has_manual_commits=has_manual_commits, has_commits=has_commits)
     return "; ".join([cause.text, *sorted(summaries)]), fix

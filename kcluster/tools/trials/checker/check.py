@@ -18,6 +18,7 @@ from kcluster.tools.trials.checker.expected_output import hint_for_other_results
 from kcluster.tools.trials.checker.fault_points import COORDINATORS
 from kcluster.tools.trials.checker.history import (
     CommitExtent,
+    Committed,
     Ended,
     Exited,
     FaultEnded,
@@ -119,6 +120,8 @@ def _name_of_outcome(outcome: RunOutcome) -> OutcomeName:
             return "not-applicable"
         case Obstacle.NOT_TRIGGERED | Obstacle.STOPPED:
             return "not-provoked"
+        case Obstacle.OVERWRITTEN:
+            return "inconclusive"
         case _:
             return "not-provoked" if outcome.is_needless else "inconclusive"
 
@@ -172,7 +175,10 @@ def _assess_results(
     if comparison.had_all_results_under_fault():
         return _Assessment(Obstacle.NO_EFFECT, NO_EFFECT, accounts, differences)
     if comparison.may_have_overwritten_loss():
-        text = "later records have followed, which can hide a loss"
+        text = (
+            "the fault was injected and no result is missing, but later records have followed,"
+            " which can hide a loss"
+        )
         return _Assessment(Obstacle.OVERWRITTEN, text, accounts, differences)
     return _Assessment(None, "", accounts, differences)
 
@@ -245,7 +251,11 @@ def _make_finding(difference: ResultDifference, history: History, profile: Profi
     first = profile.first
     clients = identify_clients(history.clients | first.clients, history.signs | first.signs)
     text, fix = causes.explain_cause(
-        cause, clients, first.is_share_group, has_manual_commits=profile.has_manual_commits
+        cause,
+        clients,
+        first.is_share_group,
+        has_manual_commits=profile.has_manual_commits,
+        has_commits=any(run.events_of(Committed) for run in (first, history)),
     )
     return TrialFinding(
         kind=difference.kind,

@@ -339,17 +339,17 @@ def infer_expected_output(
     raise Unhealthy(
         f"the results in {name} differ from run to run without any fault",
         "; ".join(reasons) or "the same values are combined in other ways",
-        _hint_for_differing_runs(whole, references),
+        _hint_for_differing_runs(whole, references, by_last_value=by_last_value),
     )
 
 
-def _hint_for_differing_runs(output: ExpectedOutput, runs: Runs) -> str:
+def _hint_for_differing_runs(output: ExpectedOutput, runs: Runs, *, by_last_value: bool) -> str:
     if field := _field_that_makes_runs_differ(output, runs):
         return (
             f"--ignore {shlex.quote(field)}, without which the runs agree; it has the same values"
             " in other results, as a serial id does"
         )
-    return hint_for_other_results(output)
+    return hint_for_other_results(replace(output, by_last_value=by_last_value))
 
 
 def hint_for_other_results(output: ExpectedOutput) -> str:
@@ -360,6 +360,8 @@ def hint_for_other_results(output: ExpectedOutput) -> str:
         return f"{hint}, or --ignore {shlex.quote(table.name)} to leave it out"
     if output.name == STATE:
         return f"{hint}, or a command for --state that prints only what the input decides"
+    if output.by_last_value:
+        return f"{hint}, or --results TOPIC to compare only that topic"
     return (
         f"{hint}, --last-value TOPIC if they are totals, or --results TOPIC to compare only that"
         " topic; a batch can be compared only as a JSON list of its results"

@@ -88,6 +88,7 @@ SIGNS: Final = (
     Sign(AIOKAFKA, Place.CLIENT_ID, r"^aiokafka-(producer-)?\d"),
     Sign(KAFKA_PYTHON, Place.CLIENT_ID, r"^kafka-python-(producer-)?\d"),
     Sign(SARAMA, Place.CLIENT_ID, r"^sarama$"),
+    Sign(SARAMA, Place.CLIENT_ID, r"^watermill$"),  # Watermill's DefaultSaramaSubscriberConfig
     Sign(FRANZ_GO, Place.CLIENT_ID, r"^kgo$"),
     Sign(KAFKA_GO, Place.CLIENT_ID, r"\(github\.com/segmentio/kafka-go\)$"),  # DefaultClientID
     Sign(KAFKAJS, Place.CLIENT_ID, r"^kafkajs$"),

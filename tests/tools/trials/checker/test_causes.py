@@ -123,6 +123,19 @@ def test_a_fix_turns_off_automatic_commits_unless_they_are_off(name, cause) -> N
     assert not re.search(setting, cause.fix_for([usage(name)], has_manual_commits=True))
 
 
+@pytest.mark.parametrize("name", ["", *WORDS])
+def test_a_program_without_commits_is_told_of_its_own_position(name: str) -> None:
+    for cause in [*LOSSES, causes.REPLAY]:
+        fix = cause.fix_for([usage(name)], has_commits=False)
+        if name in FRAMEWORKS:
+            assert fix == cause.fix_for([usage(name)])
+        elif cause is causes.REPLAY:
+            assert "continue from that group's offsets" in fix
+            assert not re.search(r"(?i)auto.?commit", fix)
+        else:
+            assert fix.endswith("to commit means to save its own position")
+
+
 def test_only_a_framework_has_more_to_do_if_commits_are_manual() -> None:
     cause = causes.IGNORED_FAILURE
     assert cause.fix_for([usage("librdkafka")], has_manual_commits=True) == cause.fix

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kcluster.tools.trials.checker.check import pace_of
+from kcluster.tools.trials.checker.check import check, pace_of
 from kcluster.tools.trials.checker.fault_points import (
     COORDINATORS,
     FaultPoint,
@@ -135,7 +135,7 @@ def test_a_fault_has_had_an_effect_if_it_has_made_a_dead_letter():
 
 @pytest.mark.parametrize(
     ("options", "is_single", "expected"),
-    [(LAST_VALUES, False, {"not-provoked"}), (LAST_VALUES, True, set()), ({}, False, set())],
+    [(LAST_VALUES, False, {"inconclusive"}), (LAST_VALUES, True, set()), ({}, False, set())],
 )
 def test_a_fault_point_shows_nothing_if_later_records_can_overwrite_its_result(
     options, is_single, expected
@@ -145,17 +145,16 @@ def test_a_fault_point_shows_nothing_if_later_records_can_overwrite_its_result(
     assert outcome(program, program.all_results, **arguments) == expected
 
 
-@pytest.mark.parametrize(
-    ("api", "expected"), [("OffsetCommit", "inconclusive"), ("Produce", "not-provoked")]
-)
-def test_a_refused_commit_makes_even_a_point_that_shows_nothing_inconclusive(api, expected):
+@pytest.mark.parametrize(("api", "is_needless"), [("OffsetCommit", False), ("Produce", True)])
+def test_a_refused_commit_makes_even_a_point_that_shows_nothing_count(api, is_needless):
     program = Program(running_counts, options=LAST_VALUES)
     history = program.finished(program.all_results, point_fault=PRODUCE_FAILS)
     request = RefusedRequest(
         client_id="app", api=api, version=1, error="", topic="", description=f"{api} v1"
     )
     history.refused_requests = {request}
-    assert program.check(history).outcome == expected
+    checked = check(history, program.profile, program.references)
+    assert (checked.report.outcome, checked.outcome.is_needless) == ("inconclusive", is_needless)
 
 
 # --- which findings fail --------------------------------------------------------------------

@@ -23,7 +23,7 @@ from kcluster.tools.trials.checker.history import (
 )
 from kcluster.tools.trials.checker.results import STATE
 from kcluster.tools.trials.checker.scenarios import Trial
-from tests.support.histories import LIBRDKAFKA, ORDERS, Program, copies, finishes
+from tests.support.histories import LIBRDKAFKA, ORDERS, At, Program, copies, finishes
 
 REORDERED = copies([ORDERS[4], *ORDERS[:4], *ORDERS[5:]])
 LACKING = copies(ORDERS[1:])
@@ -159,6 +159,15 @@ def test_a_record_that_the_program_writes_to_its_input_at_each_start_explains_on
 def test_duplicates_of_committed_input_are_not_called_a_replay(was_committed, cause):
     finding = finding_of(Program(), repeated(1), is_killed_after_commit=was_committed)
     assert has_cause(finding, cause)
+
+
+@pytest.mark.parametrize("commits", [CommitExtent.NONE, CommitExtent.ALL])
+def test_only_a_program_without_commits_is_told_that_it_has_none(commits):
+    program = Program(commits=commits)
+    has_none = commits is CommitExtent.NONE
+    lifetime = [At(1, results=repeated(1))] if has_none else finishes(repeated(1))
+    [finding] = program.check(program.history(lifetime)).findings
+    assert ("commits no offsets" in finding.cure) is has_none
 
 
 def test_a_repeated_row_is_not_mended_by_a_transaction_of_kafka():

@@ -41,6 +41,7 @@ def names_of(client_id: str, software: str, texts: dict[Place, list[str]]) -> tu
         ("billing", "", {Place.CLIENT_ID: ["aiokafka-0.14.0"]}, "aiokafka"),
         ("kafka-python-producer-1", "", {Place.CLIENT_ID: ["aiokafka-0.14.0"]}, "kafka-python"),
         ("sarama", "", {}, "Sarama"),
+        ("watermill", "", {}, "Sarama"),
         ("billing", "sarama", {Place.CLIENT_ID: [GO_READER]}, "Sarama"),
         ("billing", "kgo", {Place.CLIENT_ID: [GO_READER]}, "franz-go"),
         ("", "", {Place.CLIENT_ID: [GO_READER]}, "kafka-go"),
