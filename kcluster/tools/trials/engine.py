@@ -34,7 +34,7 @@ from kcluster.observe.files.record_file import file_format_warning
 from kcluster.processes.datadir.locked_directory import LockedDirectory
 from kcluster.tools.trials.checker import verdict
 from kcluster.tools.trials.checker.history import Histories, History, Problem
-from kcluster.tools.trials.checker.profile import initial_pace, learn_profile
+from kcluster.tools.trials.checker.profile import initial_pace, learn_profile, pace_after
 from kcluster.tools.trials.checker.scenarios import NAMES, SCENARIOS
 from kcluster.tools.trials.plan import TrialOptions, TrialPlan, read_input_file
 from kcluster.tools.trials.printing import report_formats, report_text
@@ -261,11 +261,12 @@ def _run_first_references(setup: SharedSetup) -> str:
     is_job = False
     while True:
         pace = initial_pace(setup.histories.options, is_job=is_job)
-        calls = [partial(run_reference, setup, pace, number) for number in (0, 1)]
-        batches = [[call] for call in calls] if is_alone else [calls]
+        batches = [[0], [1]] if is_alone else [[0, 1]]
         try:
-            for batch in batches:
-                references += run_in_parallel(setup, batch, len(batch))
+            for numbers in batches:
+                pace = pace_after(setup.histories.options, pace, references)
+                calls = [partial(run_reference, setup, pace, number) for number in numbers]
+                references += run_in_parallel(setup, calls, len(calls))
         except ProgramExited as error:
             if error.is_success and not (is_job or setup.plan.feed):
                 is_job = True

@@ -17,7 +17,7 @@ def clock(monkeypatch):
     return clock
 
 
-@pytest.mark.parametrize(("jobs", "now_s", "minutes"), [(1, 60, 6), (1, 180, 12), (9, 0, 4)])
+@pytest.mark.parametrize(("jobs", "now_s", "minutes"), [(1, 60, 6), (1, 180, 12), (9, 60, 4)])
 def test_the_estimate_follows_the_speed_and_the_longest_task(clock, jobs, now_s, minutes):
     lines = []
     log = ProgressLog(lines.append)
@@ -25,8 +25,9 @@ def test_the_estimate_follows_the_speed_and_the_longest_task(clock, jobs, now_s,
     log.expect("trial", [60])
     log.expect("sweep", [120, 120])
     log.expect("other sweep", [120])
-    clock.now_s = now_s
-    log.say_done("trial", "same")
+    with log.running("trial"):
+        clock.now_s = now_s
+        log.say_done("trial", "same")
     assert lines == [f"[1 of 4 done, about {minutes} min left] same"]
 
 
@@ -37,3 +38,29 @@ def test_a_wait_is_shown_only_after_a_silence(clock):
         clock.now_s = second
         log.say_waiting(f"at {second}")
     assert lines == ["at 30", "at 60"]
+
+
+def test_the_estimate_counts_down_and_an_overdue_run_has_none(clock):
+    lines = []
+    log = ProgressLog(lines.append)
+    log.expect("trial", [180])
+    with log.running("trial"):
+        for second in (60, 120, 240):
+            clock.now_s = second
+            log.say_waiting("waiting")
+    assert lines == [
+        "[0 of 1 done, about 2 min left] waiting",
+        "[0 of 1 done, about 1 min left] waiting",
+        "[0 of 1 done] waiting",
+    ]
+
+
+def test_one_stalled_run_does_not_raise_the_estimate_of_the_others(clock):
+    lines = []
+    log = ProgressLog(lines.append)
+    log.expect("sweep", [10, 10, 120])
+    with log.running("sweep"):
+        for second in (10, 170):
+            clock.now_s = second
+            log.say_done("sweep", "same")
+    assert lines[-1] == "[2 of 3 done, about 2 min left] same"

@@ -181,6 +181,16 @@ def initial_pace(options: CheckOptions, *, is_job: bool) -> Pace:
     )
 
 
+def pace_after(options: CheckOptions, pace: Pace, references: Sequence[History]) -> Pace:
+    """Return the pace for the next of the first references. If an earlier one has waited in vain
+    for a commit, the program counts as one that never commits, whatever the next one shows."""
+    for reference in references:
+        if not reference.events_of(Committed):
+            commit_s = commit_interval_s(options, reference)
+            return replace(pace, commits=CommitExtent.NONE, commit_s=commit_s)
+    return pace
+
+
 def learn_pace(options: CheckOptions, references: Sequence[History]) -> Pace:
     ends = [Progress.from_events(history.events) for history in references]
     if all(progress.extent is CommitExtent.ALL for progress in ends):

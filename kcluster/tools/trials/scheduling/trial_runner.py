@@ -52,7 +52,7 @@ from kcluster.tools.trials.scheduling.schedule import (
     Task,
     estimate_points_s,
     estimate_trial_s,
-    in_order,
+    next_task,
 )
 from kcluster.tools.trials.scheduling.sweeps import Sweep, SweepRunner, sweeps_of
 from kcluster.tools.trials.scheduling.tracing import Trace, describe_gaps, trace_requests
@@ -81,6 +81,7 @@ class TrialRunner:
         self._references = setup.histories.references
         self._reference_locks: dict[frozenset[Line] | Question, threading.Lock] = {}
         self._first_loss_lock = threading.Lock()
+        self._choice_lock = threading.Lock()
         self._trace_lock = threading.Lock()
         self._trace: Trace | None = None
         self._trials = [trial for key in scenario_ids for trial in trials_of(key, profile)]
@@ -124,16 +125,19 @@ class TrialRunner:
         """
         setup = self._setup
         setup.progress.begin(jobs)
-        serial_calls: list[Callable[[], None]] = []
-        parallel_calls: list[Callable[[], None]] = []
-        if self._profile.database_outputs:
-            parallel_calls.append(self._ask_in_advance)
-        for task in in_order(self._tasks, jobs):
+        serial: list[Task] = []
+        parallel: list[Task] = []
+        for task in self._tasks:
             setup.progress.expect(task.subject, task.estimates_s)
             if isinstance(task.subject, Trial) and task.subject.target.kind is TargetKind.COMMANDS:
-                serial_calls.append(task.run)
+                serial.append(task)
             else:
-                parallel_calls.append(task.run)
+                parallel.append(task)
+        if jobs > 1 and any(isinstance(task.subject, Sweep) for task in parallel):
+            parallel.append(Task(run=self._traced, subject=None, estimates_s=[]))
+        serial_calls = [partial(self._run_next, serial, jobs)] * len(serial)
+        parallel_calls = [self._ask_in_advance] if self._profile.database_outputs else []
+        parallel_calls += [partial(self._run_next, parallel, jobs)] * len(parallel)
         try:
             run_in_parallel(setup, serial_calls, 1, lambda: self._is_stopped)
             run_in_parallel(setup, parallel_calls, jobs, lambda: self._is_stopped)
@@ -142,6 +146,14 @@ class TrialRunner:
         setup.stops.clear()
         if any(map(self._has_unconfirmed_values, setup.histories.trials)):
             self._confirm(setup.histories.trials)
+
+    def _run_next(self, waiting: list[Task], jobs: int) -> None:
+        """Take one of the waiting tasks, and run it. Their order changes with the trace."""
+        with self._choice_lock:
+            task = next_task(waiting, jobs, is_traced=self._trace is not None)
+            waiting.remove(task)
+        with self._setup.progress.running(task.subject):
+            task.run()
 
     def _arrange_histories(self) -> None:
         """Sort the histories for the report. An unfinished trial loses its runs that do not apply,
@@ -313,7 +325,7 @@ class TrialRunner:
     # --- sweeps ---------------------------------------------------------------------------
 
     def _traced(self) -> Trace:
-        """Return the fault points. The first sweep learns them, and the others wait for that."""
+        """Return the fault points. The first call learns them, and the others wait for that."""
         gaps = self._setup.histories.point_gaps
         with self._trace_lock:
             if self._trace is not None:
@@ -338,6 +350,8 @@ class TrialRunner:
                         sweep, self._trace, self._profile, self._setup.plan
                     )
                     self._setup.progress.expect(sweep, points_s)
+                    # A sweep without points keeps its place, because it may run trials instead.
+                    task.estimates_s = points_s or task.estimates_s
             return self._trace
 
     def _run_sweep(self, sweep: Sweep, singles: Sequence[Trial]) -> None:
