@@ -80,6 +80,10 @@ def test_a_service_with_tables_gets_its_exit_code(name, postgres, tmp_path):
     orders = [
         {"id": n, "customer": f"c{n % 7}", "amount": n * 37 % 90 + 5} for n in range(101, 161)
     ]
+    if name == "overwrites-newer-row":
+        # Only one key has a second record, which directly follows its first.
+        orders = [order | {"customer": f"c{order['id']}"} for order in orders]
+        orders[31]["customer"] = orders[30]["customer"]
     lines = [json.dumps({"key": order["customer"], "value": order}) for order in orders]
     (tmp_path / "orders.jsonl").write_text("\n".join(lines))
 

@@ -142,8 +142,9 @@ def _explain_entry(entry: Entry, evidence: Evidence) -> Iterator[Mismatch]:
     if reason is Reason.REMOVED_LATE:
         mismatch = Mismatch(FindingKind.WRONG_TOTALS, f"{result.text} is gone")
     elif replaced is None and reason is Reason.OLD_VALUE:
+        text = f"{result.text} should be absent"
         # The program may still take a late row out of its inbox or outbox.
-        mismatch = Mismatch(FindingKind.WRONG_TOTALS, result.text, is_missing=evidence.ends_empty)
+        mismatch = Mismatch(FindingKind.WRONG_TOTALS, text, is_missing=evidence.ends_empty)
     elif replaced is None:
         mismatch = Mismatch(FindingKind.DUPLICATES, result.text)
     else:

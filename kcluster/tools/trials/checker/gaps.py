@@ -7,7 +7,12 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from kcluster.basics.wording import join_with_and
-from kcluster.tools.trials.checker.history import History, SuccessorUnfinished
+from kcluster.tools.trials.checker.history import (
+    CommitExtent,
+    History,
+    InputGiven,
+    SuccessorUnfinished,
+)
 from kcluster.tools.trials.checker.profile import Profile
 
 SUCCESSOR_EXITS: Final = "a second instance exits when it is started while the first runs"
@@ -37,9 +42,27 @@ def find_trial_gaps(runs: Sequence[History], profile: Profile) -> Iterator[str]:
             f"zombie paused the program only at its first request to {join_with_and(names)}, and"
             " not between a read and a write that relies on it"
         )
+        if profile.database_outputs and profile.pace.commits is CommitExtent.NONE:
+            yield (
+                "zombie compared only the final rows, so it misses a late write that also rewinds"
+                " the stored offsets, if the program then reads the input again and fixes the rows"
+            )
+    if any(_has_held_newest_value(run, profile) for run in runs):
+        yield (
+            "zombie can miss a late write, because it held records that no newer value of their key"
+            " follows; give the input keys, and several different values for each key"
+        )
     has_repeated_input = any(trial.scenario_id == "no-commit" for trial in finished)
     if has_repeated_input and (lacks_proxy or profile.covering):
         yield "no-commit can miss a batch that the program drops for one repeated record"
     has_other_outputs = bool(outputs.difference(profile.output_topics))
     if has_other_outputs and (names := [name for name in _ONLY_AT_BROKERS if name in chosen]):
         yield f"{join_with_and(names)} delayed no write to a database or an HTTP service"
+
+
+def _has_held_newest_value(run: History, profile: Profile) -> bool:
+    """Whether the paused instance was given a record whose late write may change nothing."""
+    if run.abandoned or not (run.trial and run.trial.causes_late_write):
+        return False
+    held = {line for portion in run.events_of(InputGiven)[1:2] for line in portion.lines}
+    return not held <= profile.options.outdated_lines

@@ -41,3 +41,12 @@ class CheckOptions(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def input_topics(self) -> set[str]:
         return {record.line[0] for record in self.inputs}
+
+    @property
+    def outdated_lines(self) -> set[Line]:
+        """The records whose key ends with another value in their topic."""
+        keyed = [record for record in self.inputs if record.key is not None]
+        newest = {(record.line[0], record.key): record.value for record in keyed}
+        return {
+            record.line for record in keyed if record.value != newest[record.line[0], record.key]
+        }

@@ -192,8 +192,8 @@ def list_gaps(report: Report) -> list[str]:
     failed = [dependency.name for dependency in report.dependencies if dependency.failed_in]
     topics = _output_topics(report)
     gaps = [f"writes to {output.name} never failed" for output in topics if not output.failed_in]
-    untried = [dependency.name for dependency in report.dependencies if not dependency.failed_in]
-    gaps += [f"{name} was not tried" for name in untried]
+    spared = [dependency.name for dependency in report.dependencies if not dependency.failed_in]
+    gaps += [f"no failure of {name} was tested" for name in spared]
     outputs = {output.name for output in report.outputs}
     has_database = any(output.is_in_database for output in report.outputs)
     if has_database and not set(failed) - {*outputs, REGISTRY}:

@@ -25,6 +25,10 @@ def resume_zombie(context: TrialContext) -> None:
     old_relays = list(run.dependencies.relays.values())
     has_relay = context.trial.target.has_relay
     pause = _pause_at_relay if has_relay else _pause_at_brokers
+    if has_relay and not context.is_second_try:
+        # Whichever of these records the program holds, only its successor gets the newest value.
+        # The program may skip them all, so a second try keeps the whole portion.
+        context.phases = context.phases.narrowed_to(context.profile.options.outdated_lines)
     context.run_until_fault_point()
     with pause(context):
         _start_successor(run)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import bisect
-from collections.abc import Callable, Sequence
+import itertools
+from collections.abc import Callable, Sequence, Set
 from typing import Final
 
 import msgspec
@@ -50,6 +51,18 @@ class InputPhases(msgspec.Struct, frozen=True):
         if self.after or len(self.under) <= 1:
             return self
         return InputPhases(self.before, self.under[:-1], self.under[-1:])
+
+    def narrowed_to(self, lines: Set[Line]) -> InputPhases:
+        """Keep only the longest unbroken sequence of these records under the fault, if any of them
+        is there. The order of the input stays the same."""
+        groups = itertools.groupby(self.under, key=lambda line: line in lines)
+        sequences = [list(group) for is_wanted, group in groups if is_wanted]
+        if not sequences:
+            return self
+        under = max(sequences, key=len)
+        begin = self.under.index(under[0])
+        end = begin + len(under)
+        return InputPhases(self.before + self.under[:begin], under, self.under[end:] + self.after)
 
 
 def trials_of(scenario_id: str, profile: Profile) -> list[Trial]:

@@ -6,15 +6,21 @@ import pytest
 
 from kcluster.tools.trials.checker.fault_points import Target, TargetKind
 from kcluster.tools.trials.checker.gaps import SUCCESSOR_EXITS, find_trial_gaps
-from kcluster.tools.trials.checker.history import History, OldInstanceResumes, SuccessorUnfinished
+from kcluster.tools.trials.checker.history import (
+    CommitExtent,
+    History,
+    OldInstanceResumes,
+    SuccessorUnfinished,
+)
 from kcluster.tools.trials.checker.results import STATE, ResultRecord
 from kcluster.tools.trials.checker.scenarios import SCENARIOS, Trial
 from kcluster.tools.trials.scheduling.trial_planning import (
+    InputPhases,
     TrialInconclusive,
     TrialNotApplicable,
     trials_of,
 )
-from tests.support.histories import Program, summary
+from tests.support.histories import Program, order, summary
 
 DATABASE = Target(TargetKind.TCP, "$DB")
 LATE_WRITES = {
@@ -93,3 +99,59 @@ def test_a_successor_that_has_not_finished_is_a_gap():
     history.events.insert(-1, SuccessorUnfinished(at_s=150))
     [gap] = find_trial_gaps([history], program.profile)
     assert "a second instance could not finish" in gap
+
+
+def test_a_row_that_is_brought_back_should_be_absent():
+    program = Program(newest)
+    right = program.all_results
+    changed = {STATE: [*right[STATE], ResultRecord.from_value("k9|4")]}
+    [finding] = check_resumed(program, before=right, after=changed).findings
+    assert finding.examples == ["k9|4 should be absent"]
+
+
+def test_a_dependency_that_only_zombie_has_tried_has_not_failed(app):
+    app.dependencies = [DATABASE]
+    gap = "  - no failure of $DB was tested\n"
+    assert gap in app.command("--trial", "zombie")[1]
+    assert gap not in app.command("--trial", "refuse")[1]
+
+
+@pytest.mark.parametrize("commits", [CommitExtent.NONE, CommitExtent.ALL])
+def test_stored_offsets_that_are_rewound_are_a_gap(commits):
+    program = Program(newest, commits=commits)
+    program.references[0].dependencies = [DATABASE]
+    assert ("rewinds the stored offsets" in gaps_of(program)) is (commits is CommitExtent.NONE)
+
+
+@pytest.mark.parametrize(
+    ("keys", "held"),
+    [
+        ("ababababab", [2, 3, 4, 5, 6, 7]),
+        ("aabbccccdd", [4, 5, 6]),
+        ("abcdefghij", [2, 3, 4, 5, 6, 7]),
+    ],
+)
+def test_the_paused_instance_gets_records_that_have_newer_values(keys, held):
+    program = Program(newest, [order(number, key) for number, key in enumerate(keys)])
+    lines = program.lines
+    usual = InputPhases(lines[:2], lines[2:8], lines[8:])
+    phases = usual.narrowed_to(program.options_for_checker.outdated_lines)
+    assert [number for _, number in phases.under] == held
+    assert phases.before + phases.under + phases.after == lines
+
+
+@pytest.mark.parametrize(
+    ("make_record", "is_gap"),
+    [
+        pytest.param(lambda number: order(number, f"k{number % 4}"), False, id="updates"),
+        pytest.param(lambda number: order(number, f"k{number}"), True, id="unique keys"),
+        pytest.param(lambda number: order(number, "k", id=1), True, id="equal values"),
+        pytest.param(order, True, id="no keys"),
+    ],
+)
+def test_held_records_without_newer_values_are_a_gap(make_record, is_gap):
+    program = Program(newest, list(map(make_record, range(20))))
+    history = program.finished(program.all_results, scenario="zombie")
+    history.trial = Trial("zombie", DATABASE)
+    gaps = "\n".join(find_trial_gaps([history], program.profile))
+    assert ("several different values for each key" in gaps) is is_gap
