@@ -182,8 +182,8 @@ def initial_pace(options: CheckOptions, *, is_job: bool) -> Pace:
 
 
 def pace_after(options: CheckOptions, pace: Pace, references: Sequence[History]) -> Pace:
-    """Return the pace for the next of the first references. If an earlier one has waited in vain
-    for a commit, the program counts as one that never commits, whatever the next one shows."""
+    """Return the pace for the next of the first references. If an earlier one has timed out
+    without a commit, the program counts as one that never commits, whatever the next one shows."""
     for reference in references:
         if not reference.events_of(Committed):
             commit_s = commit_interval_s(options, reference)
