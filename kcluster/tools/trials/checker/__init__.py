@@ -37,6 +37,5 @@ diagnosis        chooses the cause of a finding
 causes           the causes, and what has to be true to remove each
 libraries        recognises the program's client libraries and its framework
 fixes            the settings and calls that make a change in each of them
-gaps             the bugs that the trials cannot find in this program
-verdict          makes the report of all runs
+verdict          makes the report of all runs, and says which bugs they cannot find
 """

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from kcluster.tools.trials.checker.fault_points import Target, TargetKind
-from kcluster.tools.trials.checker.gaps import SUCCESSOR_EXITS, find_trial_gaps
 from kcluster.tools.trials.checker.history import (
     CommitExtent,
     History,
@@ -14,6 +13,7 @@ from kcluster.tools.trials.checker.history import (
 )
 from kcluster.tools.trials.checker.results import STATE, ResultRecord
 from kcluster.tools.trials.checker.scenarios import SCENARIOS, Trial
+from kcluster.tools.trials.checker.verdict import SUCCESSOR_EXITS, find_trial_gaps
 from kcluster.tools.trials.scheduling.trial_planning import (
     InputPhases,
     TrialInconclusive,
