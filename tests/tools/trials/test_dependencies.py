@@ -39,12 +39,12 @@ def variables(monkeypatch: pytest.MonkeyPatch) -> None:
         (
             "$DB",
             TargetKind.TCP,
-            f"hold-one refuse refusetimeout lost-answer {DEPLOYS}",
+            f"hold-one refuse refusetimeout lost-answer zombie {DEPLOYS}",
         ),
         (
             "$API",
             TargetKind.HTTP,
-            f"hold-one refuse refuse503 refusetimeout lost-answer {DEPLOYS}",
+            f"hold-one refuse refuse503 refusetimeout lost-answer zombie {DEPLOYS}",
         ),
         (
             REGISTRY,
