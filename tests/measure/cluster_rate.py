@@ -4,7 +4,8 @@
 
 The client has its default settings, except `BACKOFF_MS`. The clusters take turns. Each figure is
 the median of all rounds, with the slowest and the fastest. A JVM needs minutes of load before its
-figures stand still: see `--warm-up`.
+figures are steady: see `--warm-up`. Keep `--partitions` a multiple of the number of brokers, so
+that each broker is a leader and a follower in each round.
 """
 
 from __future__ import annotations
@@ -90,7 +91,7 @@ def main() -> None:
     parser.add_argument("--partitions", type=int, default=3)
     parser.add_argument("--records", type=int, default=200_000)
     parser.add_argument("--rounds", type=int, default=7)
-    parser.add_argument("--warm-up", type=float, default=10, help="seconds")
+    parser.add_argument("--warm-up", type=float, default=120, help="seconds")
     options = parser.parse_args()
     clusters = [Cluster(bootstrap) for bootstrap in options.bootstrap]
     deadline = time.monotonic() + options.warm_up

@@ -93,7 +93,7 @@ def measure(bootstrap: str, options: argparse.Namespace) -> dict[str, Any]:
     with Admin(bootstrap) as admin:
         topics.create(admin, MEASURED, 1, REPLICAS, {})
         topics.create(admin, COMPACTED, 1, REPLICAS, COMPACTED_CONFIGS)
-        leaders = topics.wait_for_leaders(admin, MEASURED, 1)
+        leaders = topics.wait_for_leaders(admin, MEASURED, 1).leaders
     load = replace(PRODUCER, round_bytes=sys.maxsize)
     producing = ProduceBenchmark(load, MEASURED, leaders)
     produce = producing.run

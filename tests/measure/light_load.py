@@ -33,6 +33,8 @@ from tests.measure.client_rate import TIMEOUT_S, has_leaders
 
 PARTITIONS = 6
 VALUE = b"x" * 100
+WARM_UP_RATE = 1000
+"""Records per second. A JVM compiles its code only after thousands of requests."""
 SETTLED_S = 3
 """In this time a consumer has joined its group, and brokers have opened their segments."""
 
@@ -78,8 +80,8 @@ def share(
     return needed_ms / passed / 10
 
 
-def measure(bootstrap: str, rate: float, seconds: float) -> list[float]:
-    """While the consumer waits, and while records arrive."""
+def measure(bootstrap: str, rates: list[float], seconds: float) -> list[float]:
+    """What the brokers need at each of these rates, with a new topic and a new consumer."""
     with Admin(bootstrap) as admin:
         topic = f"light-load-{time.time_ns()}"
         admin.create_topic(topic, PARTITIONS)
@@ -92,13 +94,11 @@ def measure(bootstrap: str, rate: float, seconds: float) -> list[float]:
         reader = Reader(bootstrap, topic)
         reader.start()
         time.sleep(SETTLED_S)
-        cpu_shares = [
-            share(pids, bootstrap, topic, records_per_s, seconds) for records_per_s in (0, rate)
-        ]
+        cpu_shares = [share(pids, bootstrap, topic, rate, seconds) for rate in rates]
         reader.ends.set()
         reader.join()
         admin.delete_topics(topic)
-    assert reader.count >= rate * seconds * 0.9, "the consumer did not keep up"
+    assert reader.count >= sum(rates) * seconds * 0.9, "the consumer did not keep up"
     return cpu_shares
 
 
@@ -110,11 +110,17 @@ def main() -> None:
     parser.add_argument("--rate", type=float, default=300, help="records per second")
     parser.add_argument("--seconds", type=float, default=10, help="of each half of a round")
     parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--warm-up", type=float, default=120, help="seconds")
     options = parser.parse_args()
+    deadline = time.monotonic() + options.warm_up
+    while time.monotonic() < deadline:
+        for bootstrap in options.bootstrap:
+            measure(bootstrap, [WARM_UP_RATE], options.seconds)
     rounds_by_bootstrap = defaultdict(list)
     for _ in range(options.rounds):
         for bootstrap in options.bootstrap:
-            rounds_by_bootstrap[bootstrap].append(measure(bootstrap, options.rate, options.seconds))
+            shares = measure(bootstrap, [0, options.rate], options.seconds)
+            rounds_by_bootstrap[bootstrap].append(shares)
     for bootstrap, rounds in rounds_by_bootstrap.items():
         for half, name in enumerate(("waiting", f"{options.rate:g}/s")):
             shares = [round_shares[half] for round_shares in rounds]

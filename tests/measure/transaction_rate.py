@@ -5,7 +5,8 @@
     python -m tests.measure.transaction_rate --bootstrap HOST:PORT --bootstrap HOST:PORT  both
 
 One producer commits one transaction after the other. The clients and the clusters take turns, and
-each figure is the median of all rounds with the slowest and the fastest.
+each figure is the median of all rounds with the slowest and the fastest. The warm-up uses the same
+topics and transactional ids, and so the same leaders and transaction coordinators.
 """
 
 from __future__ import annotations
@@ -91,19 +92,23 @@ def main() -> None:
     )
     parser.add_argument("--seconds", type=float, default=2.0, help="of a round")
     parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--warm-up", type=float, default=120, help="seconds")
     options = parser.parse_args()
     with ExitStack() as stack:
         clients: dict[str, Commit] = {}
         for bootstrap in options.bootstrap or [None]:
             clients |= stack.enter_context(contenders(bootstrap))
+        deadline = time.monotonic() + options.warm_up
+        while time.monotonic() < deadline:
+            for records in RECORDS:
+                for commit in clients.values():
+                    per_second(commit, records, options.seconds)
         width = max(map(len, clients))
         for records in RECORDS:
             rates_by_client: dict[str, list[float]] = {name: [] for name in clients}
-            for turn in range(-1, options.rounds):
+            for _ in range(options.rounds):
                 for name, commit in clients.items():
-                    rate = per_second(commit, records, options.seconds)
-                    if turn >= 0:  # before that it is the warm-up
-                        rates_by_client[name].append(rate)
+                    rates_by_client[name].append(per_second(commit, records, options.seconds))
             for name, rates in rates_by_client.items():
                 middle = statistics.median(rates)
                 print(

@@ -27,7 +27,13 @@ from kcluster.tools.bench.compare import (
     throughput_ratio,
 )
 from kcluster.tools.bench.produce import ProduceSettings, RoundResult
+from kcluster.tools.bench.warm_up import DEFAULT_LIMIT_S, SHORTEST_S
 from kcluster.tools.bench.workloads import MetricComparison, compare_clusters, standard_workloads
+
+NOT_STEADY = (
+    "* not steady: the speed or the leaders changed after the warm-up, or the warm-up was too short"
+    f" to tell. Try a longer --warm-up, of at least {SHORTEST_S:.0f} s, on an idle machine."
+)
 
 app = typer.Typer(name="bench", help="Measure the speed of a cluster.", no_args_is_help=True)
 
@@ -65,8 +71,10 @@ def produce(
     min_isr: int | None = option("--min-isr N", "min.insync.replicas of the topic."),
     duration: float = option("--duration SECONDS", "Maximum time of a round: 3, 500ms, 1m.", 3.0),
     size: str = option("--bytes SIZE", "Maximum bytes of a round.", "256m"),
-    warm_up: float = option(
-        "--warm-up SECONDS", "Time before the first round that is not measured.", 1.0
+    warm_up: float | None = option(
+        "--warm-up SECONDS",
+        "Longest time of load before the first measured round. The default is 1, or"
+        f" {DEFAULT_LIMIT_S:.0f} with --vs.",
     ),
     rounds: int = option("--rounds N", "Number of rounds; the median is printed.", 5, min=1),
     keep: bool = flag("--keep", "Keep the topic."),
@@ -92,6 +100,10 @@ def produce(
     targets = [_resolve_target(cluster) if bootstrap is None else _target_at_address(bootstrap)]
     if versus is not None:
         targets.append(_target_at_address(versus))
+    if warm_up is None:
+        warm_up = 1.0 if versus is None else DEFAULT_LIMIT_S
+    if warm_up > 1:
+        output.note(f"warming up, for up to {warm_up:.0f} s")
     plan = BenchPlan(
         load=settings,
         replication_factor=replication_factor,
@@ -110,14 +122,16 @@ def produce(
 
 def _print_outcomes(cluster_results: list[ClusterResult]) -> None:
     columns = ["CLUSTER", "BATCH", "MB/S", "SPREAD", "RECORDS/S", "ACK P50 US", "ACK P99 US"]
-    output.table(
-        columns, [_outcome_row(outcome) for outcome in cluster_results], numbers=columns[1:]
-    )
-    if len(cluster_results) == 2:
+    is_comparison = len(cluster_results) == 2
+    rows = [_outcome_row(outcome, is_comparison) for outcome in cluster_results]
+    output.table(columns, rows, numbers=columns[1:])
+    if is_comparison:
         first, second = (outcome.target.name for outcome in cluster_results)
         ratio = throughput_ratio(cluster_results)
         output.print_line(f"{first} has {ratio:.2f} times the MB/s of {second}")
         output.note("the figures are medians; the ratio differs from machine to machine")
+        if not all(outcome.is_steady for outcome in cluster_results):
+            output.note(NOT_STEADY)
 
 
 @app.command()
@@ -132,8 +146,8 @@ def compare(
     duration: float = option("--duration SECONDS", "Time of a round: 3, 500ms, 1m.", 2.0),
     warm_up: float = option(
         "--warm-up SECONDS",
-        "Longest time until the throughput of both is stable. A JVM needs a minute.",
-        120.0,
+        "Longest time of the warm-up, for both clusters and all workloads together.",
+        DEFAULT_LIMIT_S,
     ),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
@@ -142,6 +156,9 @@ def compare(
     It writes and reads with several workloads, and prints medians, their spread, and the ratio of
     the two clusters. For brokers on this machine it also prints the processor time that a request
     costs.
+
+    The warm-up runs the same workloads on the same leaders and followers, because a JVM needs
+    minutes of load to reach its speed. A * beside the spread marks a result that was not steady.
 
     \b
     kcluster bench compare dev localhost:39092
@@ -161,6 +178,8 @@ def compare(
     columns = ["WORKLOAD", "FIGURE", "UNIT", first, "SPREAD", second, "SPREAD", "RATIO"]
     table = Table(columns, [_comparison_row(result) for result in results], numbers=columns[3:])
     display(output_format, table, results=[_comparison_json(targets, result) for result in results])
+    if not all(all(result.are_steady) for result in results):
+        output.note(NOT_STEADY)
 
 
 def _resolve_target(text: str) -> BenchTarget:
@@ -182,9 +201,16 @@ def _target_at_address(bootstrap: str) -> BenchTarget:
 
 def _comparison_row(comparison: MetricComparison) -> list[str | None]:
     cells: list[str | None] = [comparison.workload, comparison.figure, comparison.unit]
-    for value, spread in zip(comparison.values, comparison.spreads, strict=True):
-        cells += [None, None] if value is None else [f"{value:,.0f}", f"{spread:.0%}"]
+    for value, spread, is_steady in zip(
+        comparison.values, comparison.spreads, comparison.are_steady, strict=True
+    ):
+        spread_cell = _spread_cell(spread, is_marked=not is_steady)
+        cells += [None, None] if value is None else [f"{value:,.0f}", spread_cell]
     return [*cells, None if comparison.ratio is None else f"{comparison.ratio:.2f}"]
+
+
+def _spread_cell(spread: float, *, is_marked: bool) -> str:
+    return f"{spread:.0%}*" if is_marked else f"{spread:.0%}"
 
 
 def _comparison_json(
@@ -195,21 +221,22 @@ def _comparison_json(
         "figure": comparison.figure,
         "unit": comparison.unit,
         "clusters": [
-            {"target": target.name, "median": value, "spread": round(spread, 3)}
-            for target, value, spread in zip(
-                targets, comparison.values, comparison.spreads, strict=True
+            {"target": target.name, "median": value, "spread": round(spread, 3), "steady": steady}
+            for target, value, spread, steady in zip(
+                targets, comparison.values, comparison.spreads, comparison.are_steady, strict=True
             )
         ],
         "ratio": comparison.ratio,
     }
 
 
-def _outcome_row(cluster_result: ClusterResult) -> list[str]:
+def _outcome_row(cluster_result: ClusterResult, is_comparison: bool) -> list[str]:
+    is_marked = is_comparison and not cluster_result.is_steady
     return [
         cluster_result.target.name,
         output.size(cluster_result.batch_bytes),
         f"{cluster_result.median(mb_per_s):.1f}",
-        f"{cluster_result.spread(mb_per_s):.0%}",
+        _spread_cell(cluster_result.spread(mb_per_s), is_marked=is_marked),
         f"{cluster_result.median(lambda run: run.records_per_s):,.0f}",
         f"{cluster_result.median(lambda run: run.latency_p50_us):,.0f}",
         f"{cluster_result.median(lambda run: run.latency_p99_us):,.0f}",

@@ -2,6 +2,7 @@
 
 compare       measures one cluster, or two in turns: begin here
 workloads     compares two clusters with several workloads
+warm_up       warms clusters up, and decides whether a result was steady
 produce       sends record batches that were built in advance
 fetch         reads one partition with one connection
 topic         creates and deletes the topic

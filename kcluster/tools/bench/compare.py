@@ -12,16 +12,18 @@ import os
 import statistics
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
+from functools import partial
 from typing import Any, Final
 
 from kcluster.basics.addresses import format_address
-from kcluster.client.admin import connect_admin
+from kcluster.client.admin import Admin, connect_admin
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport import connect
 from kcluster.tools.bench import topic
 from kcluster.tools.bench.connection import Address
 from kcluster.tools.bench.produce import ProduceBenchmark, ProduceSettings, RoundResult
+from kcluster.tools.bench.warm_up import ROUND_S, RunRound, WarmUp, run_warm_ups
 
 SCHEMA: Final = 1
 
@@ -65,6 +67,8 @@ class ClusterResult:
     rounds: list[RoundResult]
     batch_bytes: int
     records_in_batch: int
+    is_steady: bool = False
+    """Whether the rounds had the same throughput as the end of a long warm-up."""
 
     def median(self, metric: Callable[[RoundResult], float]) -> float:
         return statistics.median(map(metric, self.rounds))
@@ -90,40 +94,79 @@ def run_benchmark(
     `progress` is called after each round. Raises UsageError or ApiError if a cluster does not
     respond or refuses the load.
     """
+    clusters = [BenchCluster(target) for target in targets]
+    warm_ups = [WarmUp(partial(_open_warm_up_load, cluster, plan)) for cluster in clusters]
+    run_warm_ups(warm_ups, plan.warm_up_s)
     with ExitStack() as stack:
-        loads = [stack.enter_context(open_produce_benchmark(target, plan)) for target in targets]
+        loads = [stack.enter_context(cluster.open_produce_benchmark(plan)) for cluster in clusters]
         outcomes = [
             ClusterResult(target, [], round(load.batch_bytes), load.records_in_batch)
             for target, load in zip(targets, loads, strict=True)
         ]
         for load in loads:
             if plan.warm_up_s > 0:
-                load.run(plan.warm_up_s)
+                # The followers of a new topic take a moment until they fetch.
+                load.run(min(plan.warm_up_s, ROUND_S))
         for _ in range(plan.rounds):
             for outcome, load in zip(outcomes, loads, strict=True):
                 result = load.run()
                 outcome.rounds.append(result)
                 progress(outcome.target.name, result)
-    return outcomes
+    return [
+        replace(outcome, is_steady=cluster.is_steady(outcome.rounds, warm_up))
+        for outcome, cluster, warm_up in zip(outcomes, clusters, warm_ups, strict=True)
+    ]
 
 
 @contextmanager
-def open_produce_benchmark(target: BenchTarget, plan: BenchPlan) -> Iterator[ProduceBenchmark]:
-    """Create a topic, and yield a `ProduceBenchmark` that is connected to its leaders.
+def _open_warm_up_load(cluster: BenchCluster, plan: BenchPlan) -> Iterator[RunRound]:
+    with cluster.open_produce_benchmark(replace(plan, keep_topic=False)) as benchmark:
+        yield benchmark.run
 
-    At the end, close the connections, and delete the topic unless the plan keeps it.
-    """
-    name = f"kcluster-bench-{os.getpid()}-{next(_serial)}"
-    partitions = plan.load.partitions
-    with ExitStack() as stack:
-        with connect_admin(target.connection_target) as admin:
-            topic.create(admin, name, partitions, plan.replication_factor, _topic_configs(plan))
-            if not plan.keep_topic:
-                stack.callback(topic.delete, target.connection_target, name)
-            leaders = topic.wait_for_leaders(admin, name, partitions)
-        benchmark = ProduceBenchmark(plan.load, name, leaders, target.security)
-        stack.callback(benchmark.close)
-        yield benchmark
+
+class BenchCluster:
+    """Creates the topics of one command on a cluster, so that each broker keeps its roles.
+
+    The cluster places the first topic. Each later topic with the same number of partitions gets
+    the same replica assignment, and so the leaders and followers that are warm."""
+
+    def __init__(self, target: BenchTarget) -> None:
+        self.target = target
+        self._placements: dict[int, topic.Placement] = {}
+        """The placement of the first topic with each number of partitions."""
+        self._have_roles_changed = False
+
+    def is_steady(self, rounds: list[RoundResult], warm_up: WarmUp) -> bool:
+        """Whether these rounds ran on the same brokers as their warm-up, and at the same speed."""
+        return not self._have_roles_changed and warm_up.agrees_with(rounds)
+
+    @contextmanager
+    def open_produce_benchmark(self, plan: BenchPlan) -> Iterator[ProduceBenchmark]:
+        """Create a topic, and yield a `ProduceBenchmark` that is connected to its leaders.
+
+        At the end, close the connections, and delete the topic unless the plan keeps it.
+        """
+        target = self.target
+        name = f"kcluster-bench-{os.getpid()}-{next(_serial)}"
+        partitions = plan.load.partitions
+        with ExitStack() as stack:
+            with connect_admin(target.connection_target) as admin:
+                self._create_topic(admin, name, plan)
+                if not plan.keep_topic:
+                    stack.callback(topic.delete, target.connection_target, name)
+                placement = topic.wait_for_leaders(admin, name, partitions)
+            if placement != self._placements.setdefault(partitions, placement):
+                self._have_roles_changed = True
+            benchmark = ProduceBenchmark(plan.load, name, placement.leaders, target.security)
+            stack.callback(benchmark.close)
+            yield benchmark
+
+    def _create_topic(self, admin: Admin, name: str, plan: BenchPlan) -> None:
+        configs = _topic_configs(plan)
+        first = self._placements.get(plan.load.partitions)
+        if first and topic.create_with_assignment(admin, name, first.assignment, configs):
+            return
+        topic.create(admin, name, plan.load.partitions, plan.replication_factor, configs)
 
 
 def _topic_configs(plan: BenchPlan) -> dict[str, str]:
@@ -155,6 +198,7 @@ def as_json(plan: BenchPlan, cluster_results: list[ClusterResult]) -> dict[str, 
                 "records_in_batch": outcome.records_in_batch,
                 "mb_per_s": round(outcome.median(mb_per_s), 2),
                 "spread": round(outcome.spread(mb_per_s), 3),
+                "steady": outcome.is_steady,
                 "records_per_s": round(outcome.median(lambda result: result.records_per_s)),
                 "latency_p50_us": round(outcome.median(lambda result: result.latency_p50_us), 1),
                 "latency_p99_us": round(outcome.median(lambda result: result.latency_p99_us), 1),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from dataclasses import dataclass
 from typing import Final
 
 from kcluster.basics.partitions import TopicPartition
@@ -11,11 +12,30 @@ from kcluster.client.runners.driver import LOGGER
 from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import Operation
+from kcluster.client_core.results import NewTopic
 from kcluster.errors import ApiError, ErrorCode, TimedOut, UsageError
 from kcluster.tools.bench.connection import Address
 
 LEADERS_MS: Final = 15_000
 """How long to wait until each partition has a leader and all its replicas are in sync."""
+
+ASSIGNMENT_REFUSALS: Final = (
+    ErrorCode.POLICY_VIOLATION,
+    ErrorCode.INVALID_REPLICA_ASSIGNMENT,
+    ErrorCode.INVALID_REQUEST,
+)
+
+Assignment = list[list[int]]
+"""The ids of the brokers of each partition. The first broker of a new partition is its leader."""
+
+
+@dataclass(frozen=True, slots=True)
+class Placement:
+    """The brokers of a topic."""
+
+    leaders: dict[int, Address]
+    """The address of each partition's leader."""
+    assignment: Assignment
 
 
 def create(
@@ -26,6 +46,20 @@ def create(
     except ApiError as error:
         what = f"topic {topic} cannot be created: {error.code.name}"
         raise UsageError(what, error.message or "") from None
+
+
+def create_with_assignment(
+    admin: Admin, topic: str, assignment: Assignment, configs: dict[str, str]
+) -> bool:
+    """Create the topic on these brokers. Returns False if the cluster refuses the assignment, as a
+    cluster with a `create.topic.policy.class.name` may (KIP-108)."""
+    try:
+        admin.create_topics([NewTopic(topic, configs=configs, assignments=assignment)])
+    except ApiError as error:
+        if error.code not in ASSIGNMENT_REFUSALS:
+            raise
+        return False
+    return True
 
 
 def delete(target: ConnectionTarget, topic: str) -> None:
@@ -48,17 +82,17 @@ def broker_addresses(admin: Admin) -> list[Address]:
         raise TimedOut(error.message or "", why, "kcluster status") from None
 
 
-def wait_for_leaders(admin: Admin, topic: str, partitions: int) -> dict[int, Address]:
-    """Wait until each partition has all its replicas in sync, and a leader that serves it. Returns
-    the address of each leader. Raises ApiError when that takes too long."""
-    addresses = admin.do(_await_in_sync(topic, partitions), LEADERS_MS)
+def wait_for_leaders(admin: Admin, topic: str, partitions: int) -> Placement:
+    """Wait until each partition has all its replicas in sync, and a leader that serves it. Raises
+    ApiError when that takes too long."""
+    placement = admin.do(_await_in_sync(topic, partitions), LEADERS_MS)
     # Kafka names a new leader in Metadata before the leader has opened its log, and a benchmark
     # does not repeat a refused batch.
     admin.offsets([TopicPartition(topic, index) for index in range(partitions)])
-    return addresses
+    return placement
 
 
-def _await_in_sync(topic: str, partitions: int) -> Operation[dict[int, Address]]:
+def _await_in_sync(topic: str, partitions: int) -> Operation[Placement]:
     with ops.LastRetryError() as reason:
         while True:
             metadata = yield from ops.fetch_metadata([topic])
@@ -70,7 +104,11 @@ def _await_in_sync(topic: str, partitions: int) -> Operation[dict[int, Address]]
                 and len(partition.isr_nodes) == len(partition.replica_nodes)
             }
             if len(ready) == partitions:
-                return ready
+                replicas = {
+                    partition.partition_index: list(partition.replica_nodes)
+                    for partition in metadata.topics[0].partitions
+                }
+                return Placement(ready, [replicas[index] for index in range(partitions)])
             yield from reason.record_and_back_off(
                 ErrorCode.LEADER_NOT_AVAILABLE,
                 f"only {len(ready)} of {partitions} partitions of {topic} have a leader and all"

@@ -1,17 +1,14 @@
 """Compares two clusters with several workloads: `kcluster bench compare`.
 
-    warm-up     alternating rounds, until the throughput of both clusters is steady
+    warm-up     all workloads take turns on both clusters (`warm_up.py`)
     workloads   for each: a topic on both clusters, then alternating rounds (A B A B ...)
 
-A JVM needs about a minute of load until its figures are steady, so a comparison with a cold one
-says little. Other work of the machine affects both clusters in the same way, because their rounds
-alternate.
+Other work of the machine affects both clusters in the same way, because their rounds alternate.
 """
 
 from __future__ import annotations
 
 import statistics
-import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
@@ -22,23 +19,24 @@ from kcluster.client.admin import connect_admin
 from kcluster.errors import ApiError
 from kcluster.tools.bench import server_cpu, topic
 from kcluster.tools.bench.compare import (
+    BenchCluster,
     BenchPlan,
     BenchTarget,
-    open_produce_benchmark,
     relative_spread,
 )
 from kcluster.tools.bench.connection import Address
 from kcluster.tools.bench.fetch import FetchBenchmark
 from kcluster.tools.bench.produce import ProduceSettings, RoundResult
-
-STEADY_ROUNDS: Final = 5
-STEADY_SPREAD: Final = 0.1
-"""The throughput is steady when the last `STEADY_ROUNDS` rounds differ by less than this fraction
-of their median."""
+from kcluster.tools.bench.warm_up import RunRound, WarmUp, run_warm_ups
 
 ROUND_BYTES: Final = 64 << 20
 """How much a round writes at most. When gigabytes wait to be written to the disk, the kernel stops
 all writers for seconds (vm.dirty_ratio)."""
+
+READ_BYTES: Final = 32 << 20
+FILL_S: Final = 5.0
+"""Before a topic is read, `READ_BYTES` are written to it, for at most this time. Both clusters get
+the same amount, because a smaller topic fits better into the processor's cache."""
 
 ATTEMPTS: Final = 3
 """How many times a workload is tried if a cluster refuses a request during it."""
@@ -66,6 +64,9 @@ class Measurements:
     there are several leaders."""
     broker_us: list[float] = field(default_factory=list)
     """Processor time of all brokers for each request."""
+
+    def without_first_round(self) -> Measurements:
+        return Measurements(self.rounds[1:], self.leader_us[1:], self.broker_us[1:])
 
 
 THROUGHPUT: Final[Figure] = (
@@ -101,6 +102,7 @@ def standard_workloads(round_s: float) -> list[BenchWorkload]:
     medium = settings(batch_bytes=64 << 10)
     spread = settings(batch_bytes=16 << 10, partitions=12)
     single = settings(batch_bytes=1, in_flight=1)
+    stored = settings(batch_bytes=64 << 10, round_bytes=READ_BYTES)
     writing = (THROUGHPUT, LEADER_CPU, BROKERS_CPU)
     latencies = (LATENCY, LATENCY_P99, LEADER_CPU)
     return [
@@ -109,39 +111,41 @@ def standard_workloads(round_s: float) -> list[BenchWorkload]:
         BenchWorkload("write 1 MB batches", settings(batch_bytes=1_000_000), writing),
         BenchWorkload("write 16 KiB batches to 12 partitions", spread, (THROUGHPUT, BROKERS_CPU)),
         BenchWorkload("write 1 KiB, one request at a time", single, latencies),
-        BenchWorkload("read 64 KiB batches", medium, (THROUGHPUT, LEADER_CPU), is_reading=True),
+        BenchWorkload("read 64 KiB batches", stored, (THROUGHPUT, LEADER_CPU), is_reading=True),
     ]
 
 
-class MeasuredCluster:
+class MeasuredCluster(BenchCluster):
+    """A cluster that runs workloads, while the processor time of its brokers is measured."""
+
     def __init__(self, target: BenchTarget) -> None:
-        self.target = target
+        super().__init__(target)
         with connect_admin(target.connection_target) as admin:
             self.pids = server_cpu.find_broker_pids(topic.broker_addresses(admin))
 
     @contextmanager
-    def prepare_workload(
-        self, workload: BenchWorkload
-    ) -> Iterator[Callable[[Measurements], RoundResult]]:
-        """Prepare a workload, and yield a function that runs one round and adds it to
-        `Measurements`."""
+    def open_workload(
+        self, workload: BenchWorkload, measurements: Measurements
+    ) -> Iterator[RunRound]:
+        """Prepare a workload on a new topic, and yield a function that runs one round and adds it
+        to `measurements`."""
         load = workload.load
         with ExitStack() as stack:
-            writer = stack.enter_context(open_produce_benchmark(self.target, BenchPlan(load)))
-            run: Callable[[], RoundResult] = writer.run
+            writer = stack.enter_context(self.open_produce_benchmark(BenchPlan(load)))
+            run: RunRound = writer.run
             if workload.is_reading:
-                writer.run(load.round_s / 2)
-                benchmark = FetchBenchmark(writer.topic, writer.leaders[0], self.target.security)
-                stack.callback(benchmark.close)
-                run = partial(benchmark.run, load.round_s)
+                writer.run(FILL_S)
+                reader = FetchBenchmark(writer.topic, writer.leaders[0], self.target.security)
+                stack.callback(reader.close)
+                run = reader.run
             leader = writer.leaders[0] if load.partitions == 1 else None
-            yield lambda measurements: self._measure_round(run, leader, measurements)
+            yield partial(self._measure_round, run, leader, measurements)
 
     def _measure_round(
-        self, run: Callable[[], RoundResult], leader: Address | None, measurements: Measurements
+        self, run: RunRound, leader: Address | None, measurements: Measurements, seconds: float
     ) -> RoundResult:
         before = server_cpu.read_cpu_ms(self.pids)
-        result = run()
+        result = run(seconds)
         after = server_cpu.read_cpu_ms(self.pids)
         used_us = {
             address: (after[address] - before[address]) * 1000 / result.batches for address in after
@@ -165,6 +169,9 @@ class MetricComparison:
     """The median of each cluster, or None where it could not be measured."""
     spreads: tuple[float, ...]
     """(highest - lowest) / median, for each cluster."""
+    are_steady: tuple[bool, ...]
+    """For each cluster, whether the workload had the same throughput as at the end of a long
+    warm-up."""
 
     @property
     def ratio(self) -> float | None:
@@ -189,9 +196,14 @@ def compare_clusters(
     for cluster in clusters:
         if not cluster.pids:
             note(f"the brokers of {cluster.target.name} are not on this machine: no CPU figures")
+    warm_ups = {
+        (workload, cluster): WarmUp(partial(cluster.open_workload, workload, Measurements()))
+        for workload in selected_workloads
+        for cluster in clusters
+    }
     if warm_up_s:
         note(f"warming up, for up to {warm_up_s:.0f} s")
-        _warm_up(clusters, selected_workloads[0], warm_up_s, note)
+        run_warm_ups(list(warm_ups.values()), warm_up_s)
     for workload in selected_workloads:
         note(workload.name)
         for attempt in range(1, ATTEMPTS + 1):
@@ -203,30 +215,11 @@ def compare_clusters(
                 if attempt == ATTEMPTS:
                     raise
                 note(f"{workload.name}, again: {error}")
-        yield from _compare_metrics(workload, measurements)
-
-
-def _warm_up(
-    clusters: list[MeasuredCluster],
-    workload: BenchWorkload,
-    limit_s: float,
-    note: Callable[[str], None],
-) -> None:
-    deadline = time.monotonic() + limit_s
-    measurements = [Measurements() for _ in clusters]
-    with ExitStack() as stack:
-        runs = [stack.enter_context(cluster.prepare_workload(workload)) for cluster in clusters]
-        while time.monotonic() < deadline:
-            for run, measured in zip(runs, measurements, strict=True):
-                run(measured)
-            if all(map(_is_throughput_steady, measurements)):
-                return
-    note("the throughput still changes from round to round; the figures may be too low")
-
-
-def _is_throughput_steady(measurements: Measurements) -> bool:
-    last = THROUGHPUT[2](measurements)[-STEADY_ROUNDS:]
-    return len(last) == STEADY_ROUNDS and relative_spread(last) < STEADY_SPREAD
+        are_steady = tuple(
+            cluster.is_steady(measured.rounds, warm_ups[workload, cluster])
+            for cluster, measured in zip(clusters, measurements, strict=True)
+        )
+        yield from _compare_metrics(workload, measurements, are_steady)
 
 
 def _run_workload(
@@ -234,20 +227,22 @@ def _run_workload(
 ) -> list[Measurements]:
     measurements = [Measurements() for _ in clusters]
     with ExitStack() as stack:
-        runs = [stack.enter_context(cluster.prepare_workload(workload)) for cluster in clusters]
-        for run in runs:
-            run(Measurements())  # The first round of a new topic is not counted.
-        for _ in range(rounds):
-            for run, measured in zip(runs, measurements, strict=True):
-                run(measured)
-    return measurements
+        runs = [
+            stack.enter_context(cluster.open_workload(workload, measured))
+            for cluster, measured in zip(clusters, measurements, strict=True)
+        ]
+        for _ in range(1 + rounds):
+            for run in runs:
+                run(workload.load.round_s)
+    # The followers of a new topic take a moment until they fetch.
+    return [measured.without_first_round() for measured in measurements]
 
 
 def _compare_metrics(
-    workload: BenchWorkload, measurements: list[Measurements]
+    workload: BenchWorkload, measurements: list[Measurements], are_steady: tuple[bool, ...]
 ) -> Iterator[MetricComparison]:
     for name, unit, read in workload.figures:
         values = [read(measured) for measured in measurements]
         medians = tuple(statistics.median(series) if series else None for series in values)
         spreads = tuple(relative_spread(series) if series else 0.0 for series in values)
-        yield MetricComparison(workload.name, name, unit, medians, spreads)
+        yield MetricComparison(workload.name, name, unit, medians, spreads, are_steady)

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
+from kcluster.client import Admin
 from kcluster.client.transport.connect import parse_bootstrap
+from kcluster.tools.bench import topic
 from kcluster.tools.bench.compare import BenchTarget
 from kcluster.tools.bench.workloads import compare_clusters, standard_workloads
+from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
 
 pytestmark = pytest.mark.live
@@ -32,3 +37,33 @@ def test_each_workload_is_measured_with_the_processor_time_of_the_brokers(
             assert all(result.values), result
         assert None not in result.values, result
     assert [note for note in notes if "not on this machine" in note] == []
+
+
+def test_each_workload_has_the_leader_and_the_followers_of_the_warm_up(cluster, monkeypatch):
+    roles = {"first": [], "second": []}
+
+    def record_roles(target, name):
+        """The topic stays, so that the cluster would give the next one another leader."""
+        with Admin(cluster.bootstrap) as admin:
+            [partition] = admin.topics([name])[0].partitions
+        side = "first" if len(target.where) == 1 else "second"
+        roles[side].append((partition.leader, *partition.replicas))
+
+    monkeypatch.setattr(topic, "delete", record_roles)
+    addresses = parse_bootstrap(cluster.bootstrap)
+    targets = BenchTarget("first", addresses[:1]), BenchTarget("second", addresses)
+    workloads = standard_workloads(0.01)[:2]
+    list(compare_clusters(targets, workloads, 1, 0.2, print))
+    assert len(roles["first"]) > len(workloads)
+    assert [len(set(seen)) for seen in roles.values()] == [1, 1]
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("line", ["compare {0} {0} --only one", "produce -b {0} --vs {0}"])
+def test_a_result_after_a_short_warm_up_is_marked(cluster, line):
+    words = f"bench {line} --warm-up 50ms --duration 10ms --rounds 1".format(cluster.bootstrap)
+    table = kcluster(*words.split())
+    assert "0%*" in table.stdout
+    assert "* not steady" in table.stderr
+    result = json.loads(kcluster(*words.split(), "-o", "json").stdout)["results"][0]
+    assert result.get("clusters", [result])[0]["steady"] is False

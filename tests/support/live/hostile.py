@@ -267,7 +267,9 @@ def place(
     )
     assert not any(topic.error_code for topic in created.topics), created
     with Admin(connection.name, security=connection.security) as admin:
-        return {topics.wait_for_leaders(admin, name, 1)[0] for name in configs_by_topic}.pop()
+        return {
+            topics.wait_for_leaders(admin, name, 1).leaders[0] for name in configs_by_topic
+        }.pop()
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""A benchmark deletes only a topic that it has created."""
+"""Where a benchmark creates its topics, and that it deletes no others."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def admin(monkeypatch: pytest.MonkeyPatch) -> MagicMock:
 @pytest.mark.parametrize("keep_topic", [False, True])
 def test_the_topic_is_deleted_unless_the_user_keeps_it(admin: MagicMock, keep_topic: bool) -> None:
     plan = compare.BenchPlan(ProduceSettings(), keep_topic=keep_topic)
-    with compare.open_produce_benchmark(TARGET, plan):
+    with compare.BenchCluster(TARGET).open_produce_benchmark(plan):
         created = admin.create_topic.call_args.args[0]
     deleted = [name for call in admin.delete_topics.call_args_list for name in call.args]
     assert deleted == ([] if keep_topic else [created])
@@ -35,6 +35,22 @@ def test_the_topic_is_deleted_unless_the_user_keeps_it(admin: MagicMock, keep_to
 def test_an_existing_topic_with_the_same_name_stays(admin: MagicMock) -> None:
     admin.create_topic.side_effect = ApiError(ErrorCode.TOPIC_ALREADY_EXISTS)
     plan = compare.BenchPlan(ProduceSettings())
-    with pytest.raises(UsageError), compare.open_produce_benchmark(TARGET, plan):
+    with pytest.raises(UsageError), compare.BenchCluster(TARGET).open_produce_benchmark(plan):
         pass
     admin.delete_topics.assert_not_called()
+
+
+@pytest.mark.parametrize(("second_leader", "is_steady"), [(1, True), (2, False)])
+def test_a_cluster_that_refuses_assignments_is_steady_only_with_the_same_leader(
+    admin: MagicMock, second_leader: int, is_steady: bool
+) -> None:
+    admin.create_topics.side_effect = ApiError(ErrorCode.POLICY_VIOLATION)
+    cluster = compare.BenchCluster(TARGET)
+    for leader in (1, second_leader):
+        admin.do.return_value = topic.Placement({0: (f"{leader}.invalid", 9092)}, [[leader]])
+        with cluster.open_produce_benchmark(compare.BenchPlan(ProduceSettings())):
+            pass
+    warm_up = MagicMock()
+    warm_up.agrees_with.return_value = True
+    assert admin.create_topic.call_count == 2
+    assert cluster.is_steady([], warm_up) is is_steady
