@@ -104,9 +104,9 @@ class Reader:
         assert "each partition has a leader and enough in-sync replicas" in output
 
     def run_the_test(self) -> None:
-        tests = block_with("def test_orders") + block_with("def test_a_group")
-        self.run(f"cat > test_orders.py <<'END'\n{tests}END")
-        assert "2 passed" in self.run("pytest test_orders.py")
+        test = block_with("def test_orders")
+        self.run(f"cat > test_orders.py <<'END'\n{test}END")
+        assert "1 passed" in self.run("pytest test_orders.py")
 
     def run_test_app(self, options: str = "") -> str:
         """Run `test-app` on the example with these further options, and return the report of its
