@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+_UNITS_MS = (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000))
+
 
 def pluralize(count: int, noun: str) -> str:
     """Format a count with its noun: "1 partition", "2,000 partitions", "3 batches"."""
@@ -67,17 +69,20 @@ def deleted_unread_text(count: int) -> str:
 def format_duration(ms: int) -> str:
     """Format a duration as commands accept it: 7d, 1d12h, 1m30s, 0s."""
     parts = []
-    for unit, size in (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)):
+    for unit, size in (*_UNITS_MS, ("ms", 1)):
         count, ms = divmod(ms, size)
         if count:
             parts.append(f"{count}{unit}")
     return "".join(parts) or "0s"
 
 
-def duration_text(ms: float, *, decimals: int = 1) -> str:
+def duration_text(ms: float, *, decimals: int = 1, is_precise: bool = False) -> str:
     """Format a measured duration: 12 ms, 3.4 s, 2 min 10 s, 3 h 5 min, 4 d 2 h.
 
-    `decimals` is for the seconds of less than a minute."""
+    `decimals` is for the seconds of less than a minute. With `is_precise`, less than a minute is
+    given in milliseconds instead, so that similar times can be compared: 0.4 ms, 3,412 ms."""
+    if is_precise and ms < 60_000:
+        return f"{ms:.1f} ms" if ms < 10 else f"{ms:,.0f} ms"
     if ms < 999.5:
         return f"{ms:.0f} ms"
     if round(ms / 1000, decimals) < 60:
@@ -87,6 +92,16 @@ def duration_text(ms: float, *, decimals: int = 1) -> str:
     parts = [(days, "d"), (hours, "h"), (minutes % 60, "min"), (seconds, "s")]
     first = next(index for index, (count, _) in enumerate(parts) if count)
     return " ".join(f"{count} {unit}" for count, unit in parts[first : first + 2] if count)
+
+
+def short_duration(ms: int, *, is_exact: bool = False) -> str:
+    """Format a duration for a narrow column, in its largest unit and rounded down: 8s, 3m, 4d.
+
+    With `is_exact`, use the largest unit that gives a whole number, as in 36h."""
+    for unit, size in _UNITS_MS:
+        if ms >= size and not (is_exact and ms % size):
+            return f"{ms // size}{unit}"
+    return f"{ms}ms" if is_exact else "0s"
 
 
 def printable(text: str) -> str:

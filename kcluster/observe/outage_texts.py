@@ -85,7 +85,7 @@ def _effect_texts(outage: Outage) -> Iterator[str]:
     yield from _describe_affected_partitions(outage.without_leader, "without a leader")
     if moved:
         moved_ns = max(moved.values()) - begun_ns
-        yield f"{pluralize(len(moved), 'leader')} moved {after} {format_duration_ns(moved_ns)}"
+        yield f"{pluralize(len(moved), 'leader')} moved {after} {duration_text(moved_ns / 1e6)}"
     if write := outage.latest_first_write:
         yield from _describe_write_gap(outage, write)
     if outage.cut_records:
@@ -93,7 +93,7 @@ def _effect_texts(outage: Outage) -> Iterator[str]:
     yield from _describe_affected_partitions(outage.below_min_isr, "below min ISR")
     if removed and not moved and not outage.without_leader.partitions:
         isr_text = f"the ISR of {pluralize(len(removed), 'partition')}"
-        yield f"left {isr_text} after {format_duration_ns(outage.left_ns - begun_ns)}"
+        yield f"left {isr_text} after {duration_text((outage.left_ns - begun_ns) / 1e6)}"
     yield _describe_recovery(outage)
 
 
@@ -103,11 +103,11 @@ def _describe_write_gap(outage: Outage, write: FirstWriteAfterElection) -> list[
     No event says what producers do. But a leader with enough replicas in sync commits a record at
     once. So if nothing else was broken, a late commit means that the producers sent late.
     """
-    stopped = f"no writes for up to {format_duration_ns(write.at_ns - outage.begun_ns)}"
+    stopped = f"no writes for up to {duration_text((write.at_ns - outage.begun_ns) / 1e6)}"
     rest_ns = write.at_ns - max([write.elected_ns, *outage.moved_leaders.values()])
     if rest_ns < LATE_NS or write.tp in outage.below_min_isr.partitions:  # a fact of its own
         return [stopped]
-    rest = format_duration_ns(rest_ns)
+    rest = duration_text(rest_ns / 1e6)
     shrunk_ns = outage.shrunk_ns.get(write.tp, 0)
     if write.tp in outage.disturbed:
         return [stopped, f"{rest} of it during another outage"]
@@ -133,25 +133,24 @@ def _describe_recovery(outage: Outage) -> str:
         still = {"paused": "paused", "silent": "silent", "fault": "active"}
         return f"still {still.get(outage.kind, 'down')}"
     if in_sync_ns > returned_ns > 0 and outage.kind == "paused":
-        return f"in sync again {format_duration_ns(in_sync_ns - returned_ns)} after it was resumed"
+        return (
+            f"in sync again {duration_text((in_sync_ns - returned_ns) / 1e6)} after it was resumed"
+        )
     if in_sync_ns > returned_ns > outage.begun_ns + AWAY_NS:
-        return f"in sync again {format_duration_ns(in_sync_ns - returned_ns)} after it was back"
+        return f"in sync again {duration_text((in_sync_ns - returned_ns) / 1e6)} after it was back"
     if in_sync_ns:
-        return f"in sync again after {format_duration_ns(in_sync_ns - outage.begun_ns)}"
+        return f"in sync again after {duration_text((in_sync_ns - outage.begun_ns) / 1e6)}"
     has_led = any(victim.led for victim in outage.victims.values())
     if outage.kind in ("paused", "fault") and not has_led:
         return "no leader moved"
     return (
-        f"back after {format_duration_ns(returned_ns - outage.begun_ns)}" if returned_ns else "over"
+        f"back after {duration_text((returned_ns - outage.begun_ns) / 1e6)}"
+        if returned_ns
+        else "over"
     )
 
 
 def _describe_affected_partitions(spans: PartitionDowntimes, state: str) -> Iterator[str]:
     if spans.partitions:
         text = f"{pluralize(len(spans.partitions), 'partition')} {state}"
-        yield text if spans.open else f"{text} for {format_duration_ns(spans.longest_ns)}"
-
-
-def format_duration_ns(ns: int) -> str:
-    """Format a duration that is given in nanoseconds."""
-    return duration_text(ns / 1e6)
+        yield text if spans.open else f"{text} for {duration_text(spans.longest_ns / 1e6)}"

@@ -279,12 +279,4 @@ def elapsed_ms(earlier: ClusterEvent, later: ClusterEvent) -> float:
 
 def format_elapsed(earlier: ClusterEvent, later: ClusterEvent) -> str:
     """The time between two events, for users."""
-    return format_duration_ms(elapsed_ms(earlier, later))
-
-
-def format_duration_ms(ms: float) -> str:
-    """Format a duration with tenths of a ms below 10 ms, and with whole ms up to a minute, so that
-    times can be compared."""
-    if ms < 10:
-        return f"{ms:.1f} ms"
-    return f"{ms:,.0f} ms" if ms < 60_000 else duration_text(ms)
+    return duration_text(elapsed_ms(earlier, later), is_precise=True)

@@ -31,13 +31,6 @@ def test_a_rate_is_spelled_like_a_size(number: float) -> None:
 
 
 def test_times() -> None:
-    assert [figures.short_duration(ms) for ms in (-5, 8_000, 60_000, 7_200_000, 10**9)] == [
-        "0s",
-        "8s",
-        "1m",
-        "2h",
-        "11d",
-    ]
     assert figures.format_uptime(751_000) == "00:12:31"
     assert figures.format_uptime(90_061_000) == "1d 01:01:01"
     assert [figures.format_latency(ms) for ms in (None, 3.1, 17.6, 1_234.0)] == [

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from kcluster.basics.wording import short_duration
 from kcluster.observe.readers import TITLE, Reader
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import Line, Row, clean, draw_box, left, right, width_of
@@ -52,7 +53,7 @@ def readers_box(
             state=reader.state,
             partitions=reader.partitions_text,
             lag="unknown" if reader.lag is None else figures.short_count(reader.lag),
-            idle=figures.short_duration(reader.idle_ms),
+            idle=short_duration(reader.idle_ms),
         )
         lines.append(row.line(base="" if reader.is_connected else "warn"))
     hidden = len(readers) - len(shown_readers)

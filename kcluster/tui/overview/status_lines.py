@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.basics.wording import pluralize
+from kcluster.basics.wording import pluralize, short_duration
 from kcluster.observe.diagnosis.problems import Kind
 from kcluster.observe.diagnosis.texts import describe_problem, describe_step, format_steps
 from kcluster.observe.held_back_texts import partitions_by_transaction
@@ -248,7 +248,7 @@ def _blocking_transactions(snapshot: ClusterSnapshot) -> list[str]:
     """Describe each open transaction that blocks consumers with read_committed. The page of a
     partition has the details."""
     return [
-        f"readers wait {figures.short_duration(snapshot.at_ms - held_back.since_ms)}"
+        f"readers wait {short_duration(snapshot.at_ms - held_back.since_ms)}"
         f" for transaction {held_back.transactional_id or f'of producer {held_back.producer_id}'}"
         for held_back, _ in partitions_by_transaction(snapshot)
     ]
@@ -274,7 +274,7 @@ def state_label(
     status: BrokerStatus | CoordinatorStatus, now_ms: int, symbols: Symbols
 ) -> tuple[str, str, str]:
     """Return the symbol, the text and the style that show the state of a process."""
-    since = figures.short_duration(now_ms - status.since_ms)
+    since = short_duration(now_ms - status.since_ms)
     match status.state:
         case "running" if getattr(status, "is_fenced", False):
             return symbols.warns, "fenced", "warn"

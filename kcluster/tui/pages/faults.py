@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
 
+from kcluster.basics.wording import short_duration
 from kcluster.observe.diagnosis.problems import steps_for_processes
 from kcluster.observe.diagnosis.steps import Action, Step
 from kcluster.observe.event_traces import FaultSet, convert_event
@@ -63,7 +64,7 @@ class Faults(ListPage[ActiveFault | Outage]):
         line.add(f"{self.view.symbols.warns} {text}", "warn")
         if row.ends_ms is not None and self.view.snapshot is not None:
             left_ms = max(0, row.ends_ms - self.view.snapshot.at_ms)
-            line.add(f", ends in {figures.short_duration(left_ms)}")
+            line.add(f", ends in {short_duration(left_ms)}")
         return line.line()
 
     def lines_below_list(self, width: int, height: int) -> list[Line]:

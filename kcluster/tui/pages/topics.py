@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
+from kcluster.basics.wording import short_duration
 from kcluster.config.topics import TOPIC_SETTINGS
 from kcluster.errors import KclusterError
 from kcluster.tui import keys
@@ -344,7 +345,7 @@ def format_retention(settings: Mapping[str, str]) -> str:
     if "delete" in policy:
         age = int(settings["retention.ms"])
         size = int(settings["retention.bytes"])
-        words += [figures.short_duration(age, is_exact=True)] if age >= 0 else []
+        words += [short_duration(age, is_exact=True)] if age >= 0 else []
         words += [figures.size(size)] if size >= 0 else []
     return " ".join(words) or "forever"
 

@@ -12,6 +12,7 @@ import msgspec
 
 from kcluster.basics.entry_names import Entry
 from kcluster.basics.partitions import TopicPartition
+from kcluster.basics.wording import short_duration
 from kcluster.observe.files.stored_replicas import read_replica
 from kcluster.observe.snapshot import ReplicaStatus
 from kcluster.supervisor_client.entries import own_entries
@@ -49,7 +50,7 @@ def segment_table(directory: Path, log_end: int | None, compacted_end: int = 0) 
         row.add(right(figures.size(stat.st_size), 8))
         for suffix in (".index", ".timeindex"):
             row.add(right(figures.size(_file_size(log.with_suffix(suffix))), 8))
-        row.add(right(figures.short_duration(int((time.time() - stat.st_mtime) * 1000)), 6))
+        row.add(right(short_duration(int((time.time() - stat.st_mtime) * 1000)), 6))
         yield row.add("  active" if log == logs[-1] else "", "active").line()
 
 

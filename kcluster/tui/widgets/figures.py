@@ -42,15 +42,6 @@ def byte_rate(bytes_per_s: float | None) -> str:
     return NONE if bytes_per_s is None else f"{size(bytes_per_s)}/s"
 
 
-def short_duration(ms: int, *, is_exact: bool = False) -> str:
-    """Format a duration in its largest unit, rounded down, such as "8s", "3m" or "4d". With
-    `is_exact`, use the largest unit that gives a whole number, as in "36h"."""
-    for unit, unit_ms in (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000)):
-        if ms >= unit_ms and not (is_exact and ms % unit_ms):
-            return f"{ms // unit_ms}{unit}"
-    return f"{ms}ms" if is_exact else "0s"
-
-
 def format_uptime(ms: int) -> str:
     seconds = max(0, ms) // 1000
     days, seconds = divmod(seconds, 86_400)
@@ -73,4 +64,4 @@ def format_latency(ms: float | None) -> str:
     """Format a latency, such as "3.1 ms", "214 ms" or "1.2 s"."""
     if ms is None:
         return NONE
-    return f"{ms:.1f} ms" if ms < 9.95 else duration_text(ms)
+    return duration_text(ms, is_precise=ms < 9.95)

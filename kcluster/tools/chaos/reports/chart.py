@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from kcluster.basics.clock import format_time_of_day
-from kcluster.observe.process_history import format_duration_ms
+from kcluster.basics.wording import duration_text
 from kcluster.tools.chaos.checkers.fault_periods import FaultPeriod
 from kcluster.tools.chaos.checkers.timeline_marks import ANOMALY
 from kcluster.tools.chaos.reports.escaping import escape_text
@@ -187,7 +187,7 @@ class _TimelineChart:
         x = self._x_position(begin_ms)
         y = self._bottom - ROW + 3
         width = max(round(self._x_position(end_ms) - x, 1), 1.5)
-        lasted = format_duration_ms(end_ms - max(begin_ms, 0))
+        lasted = duration_text(end_ms - max(begin_ms, 0), is_precise=True)
         title = escape_text(f"{_format_elapsed(begin_ms)}, for {lasted}: {what}", TITLE_MAX)
         drawn = (
             f'<rect class="{kind}" x="{x}" y="{y}" width="{width}" height="{ROW - 5}">'

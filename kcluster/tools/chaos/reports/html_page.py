@@ -10,8 +10,7 @@ import time
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from kcluster.basics.wording import pluralize
-from kcluster.observe.process_history import format_duration_ms
+from kcluster.basics.wording import duration_text, pluralize
 from kcluster.tools.chaos.checkers.anomaly_causes import AnomalyFinding
 from kcluster.tools.chaos.checkers.timeline_marks import REACTIONS
 from kcluster.tools.chaos.reports import chart
@@ -161,11 +160,13 @@ def _render_summary(report: LoadReport, title: str, style: str) -> Iterator[str]
             yield _render_stat(name, f"{count:,}", note)
     latency_name = f"time to {'acknowledge' if report.transactions is None else 'commit'}"
     if report.p50_ms is not None and report.p99_ms is not None:
-        note = f"99 % within {format_duration_ms(report.p99_ms)}"
-        yield _render_stat(latency_name, format_duration_ms(report.p50_ms), note)
+        note = f"99 % within {duration_text(report.p99_ms, is_precise=True)}"
+        yield _render_stat(latency_name, duration_text(report.p50_ms, is_precise=True), note)
     for who, outage in writer_and_reader_outages(report):
-        total = format_duration_ms(outage.total_ms) if outage.times else "0 ms"
-        note = f"{outage.times:,} times, at most {format_duration_ms(outage.longest_ms)}"
+        total = duration_text(outage.total_ms, is_precise=True) if outage.times else "0 ms"
+        note = (
+            f"{outage.times:,} times, at most {duration_text(outage.longest_ms, is_precise=True)}"
+        )
         yield _render_stat(f"{who} waited", total, note if outage.times > 1 else "")
     if (code := report.program_exit_code) is not None:
         yield _render_stat("exit code of the program", str(code), is_bad=code != 0)

@@ -7,8 +7,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.wording import pluralize
-from kcluster.observe.process_history import format_duration_ms
+from kcluster.basics.wording import duration_text, pluralize
 from kcluster.tools.chaos.checkers.anomaly_causes import OF_SHARE_GROUPS, WORDS
 from kcluster.tools.chaos.load.service_gaps import SERVICE_MS, OutageSummary
 from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport, ShareCounts
@@ -181,8 +180,8 @@ def describe_outage(outage: OutageSummary) -> str:
     """Describe the time without service, such as "1,204 ms in 2 parts, the longest 900 ms"."""
     if not outage.times:
         return f"never for {SERVICE_MS} ms or more"
-    total = format_duration_ms(outage.total_ms)
-    longest = format_duration_ms(outage.longest_ms)
+    total = duration_text(outage.total_ms, is_precise=True)
+    longest = duration_text(outage.longest_ms, is_precise=True)
     if outage.times == 1:
         return total
     return f"{total} in {outage.times:,} parts, the longest {longest}"
