@@ -85,7 +85,7 @@ RUN_PART = $(PY) -m pytest --suite=$(SUITE) $(if $(SHUFFLE),--random-order-seed=
 
 # The tests without real clusters run in three parts of one process each. With pytest-xdist, each
 # worker would import and collect all of them.
-CORE = $(addprefix tests/,check client_core core fuzz registry sim wire world)
+CORE = $(addprefix tests/,client_core core fuzz guarantee_checks registry sim wire world)
 part-core: $(TEST_READY)
 	$(RUN_PART) -m "not live" $(CORE)
 

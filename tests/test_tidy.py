@@ -71,7 +71,7 @@ UNSORTED = ("kcluster.world.",)
 PURE = (
     "core",
     "wire",
-    "check",
+    "guarantee_checks",
     "config",
     "basics/addresses.py",
     "basics/group_members.py",

@@ -17,7 +17,7 @@ What happens in it
                                 inject general faults, disk faults, deleted and old files, and
                                 faults aimed at leaders and followers
     old_leader, unclean_elections   short runs on a separate cluster, which may lose records
-    checks/                     what is checked during a run, and at its end
+    state_checks/               what is checked during a run, and at its end
 
 Runs
     trial, runner, worker, results, parent_watch     one seed, and many seeds in worker processes

@@ -23,7 +23,6 @@ from random import Random
 from typing import Final, TypeVarTuple
 
 from kcluster.basics.partitions import TopicId, TopicPartition
-from kcluster.check.deletions import DeletionChecker
 from kcluster.core.metadata.quotas import (
     CONSUMER_BYTE_RATE,
     PRODUCER_BYTE_RATE,
@@ -33,6 +32,7 @@ from kcluster.core.metadata.quotas import (
 )
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.errors import ErrorCode
+from kcluster.guarantee_checks.deletions import DeletionChecker
 from kcluster.sim.clients.admin import (
     alter_config,
     alter_quota,

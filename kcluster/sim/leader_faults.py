@@ -25,7 +25,7 @@ from kcluster.basics.partitions import (
     TopicPartition,
 )
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.check.history import ClientHistory
+from kcluster.guarantee_checks.history import ClientHistory
 from kcluster.sim.clients.sim_client import SimClient, SimRequest
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.network import MessageLoss

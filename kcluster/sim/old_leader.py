@@ -16,16 +16,16 @@ from typing import Final
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.check.history import ClientHistory
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.traces import LogBehind, Trace
-from kcluster.sim.checks.loss_reports import LossReportChecker
+from kcluster.guarantee_checks.history import ClientHistory
 from kcluster.sim.clients.admin import create_topic
 from kcluster.sim.clients.sim_client import SimClient, SimProducer, Task
 from kcluster.sim.cluster import SimCluster, seeded_random
 from kcluster.sim.process import SimProcess
 from kcluster.sim.random_options import SETTINGS
 from kcluster.sim.scheduler import MS
+from kcluster.sim.state_checks.loss_reports import LossReportChecker
 from kcluster.sim.state_machines import make_broker, make_controller
 
 TP: Final = TopicPartition("two-histories", 0)

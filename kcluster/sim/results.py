@@ -20,8 +20,8 @@ import msgspec
 
 import kcluster
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.sim.checks.rare_states import RARE_STATES
 from kcluster.sim.faults import KINDS
+from kcluster.sim.state_checks.rare_states import RARE_STATES
 from kcluster.sim.trial import SimFailure, SimTrial, TrialOutcome
 
 SCHEMA = 1
@@ -57,7 +57,7 @@ SIMULATED: Final = (
     "wire",
     "client_core",
     "core",
-    "check",
+    "guarantee_checks",
     "sim",
 )
 """A change in these modules and packages may alter the outcome of a seed."""

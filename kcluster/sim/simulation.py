@@ -26,16 +26,12 @@ from kcluster.basics.partitions import (
     TRANSACTIONS_TOPIC,
     TopicPartition,
 )
-from kcluster.check.anomalies import Anomalies, find_anomalies
-from kcluster.check.history import ClientHistory
 from kcluster.core.broker.broker import BrokerCore
 from kcluster.core.controller.controller import ControllerCore
+from kcluster.guarantee_checks.anomalies import Anomalies, find_anomalies
+from kcluster.guarantee_checks.history import ClientHistory
 from kcluster.sim import random_options as drawing
 from kcluster.sim.admin_changes import BRIEF, CHURN, REPLICAS, WIDE, AdminChanges
-from kcluster.sim.checks.cluster_observer import ClusterObserver
-from kcluster.sim.checks.exactly_once import check_processed_once
-from kcluster.sim.checks.final_checks import FinalChecks
-from kcluster.sim.checks.rare_states import RareStateCounter
 from kcluster.sim.clients.admin import create_topic
 from kcluster.sim.clients.consumer import SimConsumer
 from kcluster.sim.clients.consumer_group_plan import ConsumerGroupPlan
@@ -58,6 +54,10 @@ from kcluster.sim.file_faults import ON_FILES
 from kcluster.sim.old_leader import OldLeaderRun
 from kcluster.sim.random_options import SimOptions
 from kcluster.sim.scheduler import MS
+from kcluster.sim.state_checks.cluster_observer import ClusterObserver
+from kcluster.sim.state_checks.exactly_once import check_processed_once
+from kcluster.sim.state_checks.final_checks import FinalChecks
+from kcluster.sim.state_checks.rare_states import RareStateCounter
 from kcluster.sim.state_machines import RACKS, SELECTOR, make_broker, make_controller
 from kcluster.sim.unclean_elections import UncleanElectionsRun
 

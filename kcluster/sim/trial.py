@@ -23,8 +23,8 @@ from typing import Self
 
 import msgspec
 
-from kcluster.check.observations import InvariantViolated
 from kcluster.errors import InvalidInput
+from kcluster.guarantee_checks.observations import InvariantViolated
 from kcluster.sim.cluster import NotReached, StepLimit
 from kcluster.sim.mutants.catalog import ALL_MUTANTS
 from kcluster.sim.mutants.mutant import Mutant

@@ -11,15 +11,15 @@ from typing import Final
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.check.history import ClientHistory
-from kcluster.check.observations import require
 from kcluster.core.broker.broker import BrokerCore
-from kcluster.sim.checks.final_checks import read_all_records
+from kcluster.guarantee_checks.history import ClientHistory
+from kcluster.guarantee_checks.observations import require
 from kcluster.sim.clients.admin import create_topic
 from kcluster.sim.clients.sim_client import SimClient, SimProducer
 from kcluster.sim.cluster import SimCluster, StateMachineArguments, seeded_random
 from kcluster.sim.network import NetworkConditions
 from kcluster.sim.random_options import SETTINGS, SMALL_CREDIT_BYTES
+from kcluster.sim.state_checks.final_checks import read_all_records
 from kcluster.sim.state_machines import make_broker, make_controller
 
 TP: Final = TopicPartition("compacted", 0)

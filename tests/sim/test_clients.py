@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 from kcluster.basics.partitions import TopicPartition
-from kcluster.check.history import FAIL, OK, UNKNOWN, ClientHistory
 from kcluster.core.turn import Request
 from kcluster.errors import ErrorCode
+from kcluster.guarantee_checks.history import FAIL, OK, UNKNOWN, ClientHistory
 from kcluster.sim.clients.consumer import SimConsumer
 from kcluster.sim.clients.sim_client import SimClient, SimProducer, SimRequest
 from kcluster.sim.clients.writer import SimTopicWriter

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.check.history import ClientHistory
 from kcluster.core.traces import TopicCreated, TopicDeleted
 from kcluster.errors import ErrorCode
+from kcluster.guarantee_checks.history import ClientHistory
 from kcluster.sim.clients.sim_client import SimClient, SimRequest, Task
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.scheduler import MS

@@ -15,9 +15,9 @@ from kcluster.core.controller.controller import ControllerCore
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import MessageReceived, ProcessStalled, Timer
-from kcluster.sim.checks.cluster_observer import ClusterObserver
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.faults import SimFaultInjector
+from kcluster.sim.state_checks.cluster_observer import ClusterObserver
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import encode
 from kcluster.wire.messages import create_topics as ct

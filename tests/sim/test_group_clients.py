@@ -2,8 +2,8 @@
 
 import pytest
 
-from kcluster.check.observations import InvariantViolated
 from kcluster.core.coordinators.groups.sessions import SessionDeadlines
+from kcluster.guarantee_checks.observations import InvariantViolated
 from kcluster.sim.simulation import Simulation
 from tests.support.seeds import quick_first
 

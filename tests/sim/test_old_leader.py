@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.check.observations import InvariantViolated
 from kcluster.core.broker.replicas import LocalReplicas
+from kcluster.guarantee_checks.observations import InvariantViolated
 from kcluster.sim.mutants.mutant import Patch, always_return
 from kcluster.sim.old_leader import LAST_FAULTS, OldLeaderRun
 from kcluster.sim.random_options import OLD_LEADER, draw_options

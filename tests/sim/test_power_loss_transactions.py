@@ -9,9 +9,9 @@ from msgspec.structs import replace
 
 from kcluster.basics.partitions import TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.check.history import ClientHistory
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.errors import RETRIABLE, ErrorCode
+from kcluster.guarantee_checks.history import ClientHistory
 from kcluster.sim.clients.admin import create_topic
 from kcluster.sim.clients.sim_client import SimClient, SimRequest
 from kcluster.sim.clients.transactional_producer import response_error_codes

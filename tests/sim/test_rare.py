@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.sim.checks.rare_states import RARE_STATES
 from kcluster.sim.faults import KINDS
 from kcluster.sim.simulation import Simulation
+from kcluster.sim.state_checks.rare_states import RARE_STATES
 
 FAULT_MS = 4_000
 

@@ -6,9 +6,9 @@ from typing import Any
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.check import groups
-from kcluster.check.history import ClientHistory
 from kcluster.client_core.assignors import RANGE
+from kcluster.guarantee_checks import groups
+from kcluster.guarantee_checks.history import ClientHistory
 from kcluster.sim.clients.admin import create_topic
 from kcluster.sim.clients.group_members import (
     GROUP_SETTINGS,

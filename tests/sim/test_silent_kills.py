@@ -8,8 +8,8 @@ import pytest
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.check.history import ClientHistory
 from kcluster.core import traces as t
+from kcluster.guarantee_checks.history import ClientHistory
 from kcluster.sim import random_options
 from kcluster.sim.clients.admin import create_topic
 from kcluster.sim.clients.sim_client import SimClient

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from kcluster.basics.partitions import TopicPartition
-from kcluster.check.history import ClientHistory
-from kcluster.check.observations import InvariantViolated
-from kcluster.sim.checks.exactly_once import check_processed_once
+from kcluster.guarantee_checks.history import ClientHistory
+from kcluster.guarantee_checks.observations import InvariantViolated
+from kcluster.sim.state_checks.exactly_once import check_processed_once
 
 PARTITIONS = [TopicPartition("payments", 0), TopicPartition("payments", 1)]
 

@@ -1,6 +1,6 @@
 """Simulations with transactions: some are committed and some aborted, whatever fails meanwhile."""
 
-from kcluster.check.history import FAIL, OK
+from kcluster.guarantee_checks.history import FAIL, OK
 from kcluster.sim.clients.transactions import PAYMENTS
 from kcluster.sim.simulation import Simulation
 

@@ -10,18 +10,22 @@ import pytest
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
-from kcluster.check.elections import ControllerChecker
-from kcluster.check.history import OK, ClientHistory
-from kcluster.check.observations import InvariantViolated
 from kcluster.core.broker.connections import Call
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import Event, MessageReceived, Timer
-from kcluster.sim.checks.cluster_observer import ClusterObserver
-from kcluster.sim.checks.turn_checks import TurnChecks, first_registrations, known_dead_incarnations
+from kcluster.guarantee_checks.elections import ControllerChecker
+from kcluster.guarantee_checks.history import OK, ClientHistory
+from kcluster.guarantee_checks.observations import InvariantViolated
 from kcluster.sim.clients.admin import create_topic, delete_records
 from kcluster.sim.clients.sim_client import SimClient, SimProducer
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.mutants.catalog import ALL_MUTANTS
+from kcluster.sim.state_checks.cluster_observer import ClusterObserver
+from kcluster.sim.state_checks.turn_checks import (
+    TurnChecks,
+    first_registrations,
+    known_dead_incarnations,
+)
 from kcluster.sim.state_machines import make_broker, make_controller
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import RequestHeader
@@ -188,7 +192,8 @@ def test_a_fetch_may_be_empty_when_the_high_watermark_lies_inside_a_compacted_ba
         checks.check_response(leader.id, request, nothing, ASKED)
     joined = empty_batch(0, 4, 0, 0)
     monkeypatch.setattr(
-        "kcluster.sim.checks.turn_checks.peek_batches", lambda log, start, max_bytes, end: joined
+        "kcluster.sim.state_checks.turn_checks.peek_batches",
+        lambda log, start, max_bytes, end: joined,
     )
     checks.check_response(leader.id, request, nothing, ASKED)
     part.high_watermark = 5

@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from kcluster.tools.trials.checker.options import InputText
-from kcluster.tools.trials.checker.results import STATE, ResultRecord
+from kcluster.tools.trials.program_checks.options import InputText
+from kcluster.tools.trials.program_checks.results import STATE, ResultRecord
 from tests.support.histories import Program, order
 
 INPUTS = [order(number, f"k{number % 4}", id=number, amount=number + 10) for number in range(15)]

@@ -12,23 +12,23 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 
-from kcluster.tools.trials.checker import history as events
-from kcluster.tools.trials.checker.check import check
-from kcluster.tools.trials.checker.fault_points import PointFault, Target
-from kcluster.tools.trials.checker.history import CommitExtent, History
-from kcluster.tools.trials.checker.libraries import ClientProfile
-from kcluster.tools.trials.checker.options import CheckOptions, InputText, Line
-from kcluster.tools.trials.checker.profile import Profile, learn_profile
-from kcluster.tools.trials.checker.results import STATE, FindingKind, ResultRecord, Results
-from kcluster.tools.trials.checker.run_comparison import (
+from kcluster.tools.trials.printing.progress_log import ProgressLog
+from kcluster.tools.trials.program_checks import history as events
+from kcluster.tools.trials.program_checks.check import check
+from kcluster.tools.trials.program_checks.fault_points import PointFault, Target
+from kcluster.tools.trials.program_checks.history import CommitExtent, History
+from kcluster.tools.trials.program_checks.libraries import ClientProfile
+from kcluster.tools.trials.program_checks.options import CheckOptions, InputText, Line
+from kcluster.tools.trials.program_checks.profile import Profile, learn_profile
+from kcluster.tools.trials.program_checks.results import STATE, FindingKind, ResultRecord, Results
+from kcluster.tools.trials.program_checks.run_comparison import (
     RunComparison,
     find_reference,
     needed_references,
 )
-from kcluster.tools.trials.checker.scenarios import SCENARIOS, Trial
-from kcluster.tools.trials.checker.tables import Table
-from kcluster.tools.trials.checker.waiting import Pace, Progress
-from kcluster.tools.trials.printing.progress_log import ProgressLog
+from kcluster.tools.trials.program_checks.scenarios import SCENARIOS, Trial
+from kcluster.tools.trials.program_checks.tables import Table
+from kcluster.tools.trials.program_checks.waiting import Pace, Progress
 from kcluster.tools.trials.report import TrialReport
 from kcluster.tools.trials.runs.finishing import finish_run
 from kcluster.tools.trials.runs.reference_runs import portions_for

@@ -14,13 +14,13 @@ from msgspec.structs import replace
 
 from kcluster.cli import main
 from kcluster.tools.trials import engine
-from kcluster.tools.trials.checker.fault_points import FaultPoint, Target
-from kcluster.tools.trials.checker.history import CommitExtent, Committed, Histories, History
-from kcluster.tools.trials.checker.options import Line
-from kcluster.tools.trials.checker.results import ResultRecord, Results
-from kcluster.tools.trials.checker.run_comparison import find_reference
 from kcluster.tools.trials.plan import TrialPlan
 from kcluster.tools.trials.printing.progress_log import ProgressLog
+from kcluster.tools.trials.program_checks.fault_points import FaultPoint, Target
+from kcluster.tools.trials.program_checks.history import CommitExtent, Committed, Histories, History
+from kcluster.tools.trials.program_checks.options import Line
+from kcluster.tools.trials.program_checks.results import ResultRecord, Results
+from kcluster.tools.trials.program_checks.run_comparison import find_reference
 from kcluster.tools.trials.proxies import dependencies
 from kcluster.tools.trials.runs.shared_setup import SharedSetup
 from kcluster.tools.trials.scenario_steps.context import Patience

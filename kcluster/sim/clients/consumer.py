@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from kcluster.basics.partitions import READ_COMMITTED, ZERO_TOPIC_ID, TopicPartition
-from kcluster.check.transaction_rules import aborted_filter_of
 from kcluster.errors import ErrorCode
+from kcluster.guarantee_checks.transaction_rules import aborted_filter_of
 from kcluster.sim.clients.sim_client import (
     RETRY_BACKOFF_MS,
     SimClient,

@@ -13,9 +13,6 @@ from random import Random
 from typing import Any
 
 from kcluster.basics.partitions import NO_EPOCH, NO_LEADER, OFFSETS_TOPIC, TopicPartition
-from kcluster.check.groups import CommitAttempt, GroupMemberHistory
-from kcluster.check.observations import require
-from kcluster.check.ownership import GroupPartition
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
 from kcluster.client_core.classic_membership import MembershipSettings
 from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, OffsetSpec
@@ -35,6 +32,9 @@ from kcluster.core.traces import (
     WarningKind,
 )
 from kcluster.errors import ErrorCode
+from kcluster.guarantee_checks.groups import CommitAttempt, GroupMemberHistory
+from kcluster.guarantee_checks.observations import require
+from kcluster.guarantee_checks.ownership import GroupPartition
 from kcluster.sim.clients.application import OnResponse, SimApplication
 from kcluster.sim.clients.sim_client import (
     RETRY_BACKOFF_MS,

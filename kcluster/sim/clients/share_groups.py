@@ -7,22 +7,22 @@ from random import Random
 from typing import Any, Final
 
 from kcluster.basics.partitions import SHARE_STATE_TOPIC, TopicPartition
-from kcluster.check.history import ClientHistory
 from kcluster.config.dead_letters import ENABLED
 from kcluster.config.groups import DEAD_LETTER_COPY, DEAD_LETTER_TOPIC
 from kcluster.core.metadata.image import GROUP_RESOURCE
-from kcluster.sim.checks.cluster_observer import ClusterObserver
-from kcluster.sim.checks.dead_letters import LETTERS
-from kcluster.sim.checks.rare_states import RareStateCounter
-from kcluster.sim.checks.share_observer import (
-    STATE_PARTITIONS,
-    ObservedShareClient,
-    ShareGroupObserver,
-)
+from kcluster.guarantee_checks.history import ClientHistory
 from kcluster.sim.clients.admin import alter_config, create_topic
 from kcluster.sim.clients.group_members import find_coordinator
 from kcluster.sim.clients.share_members import ShareGroupPlan, ShareMember
 from kcluster.sim.clients.sim_client import ClientFactory, SimClient, SimRequest, Sleep, Step, Task
+from kcluster.sim.state_checks.cluster_observer import ClusterObserver
+from kcluster.sim.state_checks.dead_letters import LETTERS
+from kcluster.sim.state_checks.rare_states import RareStateCounter
+from kcluster.sim.state_checks.share_observer import (
+    STATE_PARTITIONS,
+    ObservedShareClient,
+    ShareGroupObserver,
+)
 from kcluster.wire.messages import alter_share_group_offsets as alter
 from kcluster.wire.messages import delete_share_group_offsets as delete
 from kcluster.wire.messages.delete_groups import DeleteGroupsRequest

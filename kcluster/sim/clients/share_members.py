@@ -11,9 +11,9 @@ from dataclasses import dataclass, replace
 from random import Random
 from typing import Final
 
-from kcluster.check.share_states import ShareGroupSettings
 from kcluster.client_core.share_consumer import ShareConsumerCore, ShareSettings
 from kcluster.client_core.share_records import AcquiredRecord
+from kcluster.guarantee_checks.share_states import ShareGroupSettings
 from kcluster.sim.clients.application import SimApplication
 from kcluster.sim.clients.sim_client import SimClient, Sleep, Task
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType

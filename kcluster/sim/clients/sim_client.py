@@ -18,9 +18,9 @@ from functools import partial
 from typing import Any
 
 from kcluster.basics.partitions import ZERO_TOPIC_ID, TopicId, TopicPartition
-from kcluster.check.history import FAIL, OK, ClientHistory, SentRecord
 from kcluster.client_core.exchange import ASK_AGAIN, broker_of_connection, metadata_request
 from kcluster.errors import ErrorCode
+from kcluster.guarantee_checks.history import FAIL, OK, ClientHistory, SentRecord
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.process import RequestId
 from kcluster.sim.scheduler import MS

@@ -12,7 +12,6 @@ from collections.abc import Generator
 from typing import Any, Final
 
 from kcluster.basics.partitions import OFFSETS_TOPIC, TopicPartition
-from kcluster.check.streams_groups import StreamsGroupChecker
 from kcluster.client_core.assignors import RANGE
 from kcluster.core.coordinators.id_partitioning import partition_of
 from kcluster.core.metadata.image import GROUP_RESOURCE
@@ -20,8 +19,8 @@ from kcluster.core.metadata.records import GroupHashScheme
 from kcluster.core.traces import Trace
 from kcluster.core.turn import Event
 from kcluster.errors import ErrorCode
+from kcluster.guarantee_checks.streams_groups import StreamsGroupChecker
 from kcluster.sim.admin_changes import REPLICAS
-from kcluster.sim.checks.cluster_observer import ClusterObserver
 from kcluster.sim.clients.admin import alter_config, create_topic
 from kcluster.sim.clients.group_members import (
     ClassicGroupPlan,
@@ -32,6 +31,7 @@ from kcluster.sim.clients.group_members import (
 from kcluster.sim.clients.sim_client import ClientFactory, SimClient, SimRequest, Sleep, Step, Task
 from kcluster.sim.clients.streams_members import HEARTBEAT_MS, OUTAGES, StreamsMember
 from kcluster.sim.process import SimProcess
+from kcluster.sim.state_checks.cluster_observer import ClusterObserver
 from kcluster.wire.messages import streams_group_heartbeat as h
 from kcluster.wire.messages.streams_group_describe import StreamsGroupDescribeRequest
 

@@ -11,11 +11,15 @@ from collections.abc import Generator, Mapping
 from typing import Any, Final
 
 from kcluster.basics.partitions import TopicPartition
-from kcluster.check.ownership import GroupPartition
-from kcluster.check.streams_groups import StreamsGroupChecker, TasksByRole, flatten_task_ids
-from kcluster.check.streams_groups import Task as StreamsTask
 from kcluster.client_core.consumer_membership import JOINS, LEAVES
 from kcluster.errors import RETRIABLE, ErrorCode, error_name
+from kcluster.guarantee_checks.ownership import GroupPartition
+from kcluster.guarantee_checks.streams_groups import (
+    StreamsGroupChecker,
+    TasksByRole,
+    flatten_task_ids,
+)
+from kcluster.guarantee_checks.streams_groups import Task as StreamsTask
 from kcluster.sim.clients.group_members import (
     CoordinatorTracker,
     commit_request,

@@ -11,9 +11,6 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from kcluster.basics.partitions import TopicPartition
-from kcluster.check.history import FAIL, OK, UNKNOWN, SentRecord
-from kcluster.check.observations import require
-from kcluster.check.transaction_rules import ProducerEpochChecker
 from kcluster.client_core.admin import AdminCore
 from kcluster.client_core.coordinator_connection import GROUP, TRANSACTION
 from kcluster.client_core.exchange import OutgoingRequest
@@ -23,7 +20,9 @@ from kcluster.client_core.producer_transactions import ProducerTransactions
 from kcluster.client_core.transaction_errors import FENCED
 from kcluster.client_core.transaction_offsets import ConsumerGroupMetadata
 from kcluster.errors import RETRIABLE, ErrorCode
-from kcluster.sim.checks.exactly_once import MARK
+from kcluster.guarantee_checks.history import FAIL, OK, UNKNOWN, SentRecord
+from kcluster.guarantee_checks.observations import require
+from kcluster.guarantee_checks.transaction_rules import ProducerEpochChecker
 from kcluster.sim.clients.application import OnResponse
 from kcluster.sim.clients.group_members import CoordinatorTracker
 from kcluster.sim.clients.sim_client import SimClient, Sleep, Step, Task
@@ -33,6 +32,7 @@ from kcluster.sim.clients.writer import (
     ProducerApplication,
     produce_error_codes,
 )
+from kcluster.sim.state_checks.exactly_once import MARK
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.add_offsets_to_txn import AddOffsetsToTxnResponse
 from kcluster.wire.messages.add_partitions_to_txn import AddPartitionsToTxnResponse

@@ -13,9 +13,9 @@ from random import Random
 from typing import Final
 
 from kcluster.basics.partitions import TRANSACTIONS_TOPIC, TopicPartition
-from kcluster.check.transaction_rules import ProducerEpochChecker
 from kcluster.client_core.coordinator_connection import GROUP, TRANSACTION
 from kcluster.core.coordinators.transactions import transaction
+from kcluster.guarantee_checks.transaction_rules import ProducerEpochChecker
 from kcluster.sim.clients.admin import alter_config
 from kcluster.sim.clients.group_members import CoordinatorTracker
 from kcluster.sim.clients.sim_client import ClientFactory, SimClient, Sleep, Task

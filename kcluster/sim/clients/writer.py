@@ -6,10 +6,10 @@ A record that the state machine gives up after `delivery_ms` has an unknown outc
 from __future__ import annotations
 
 from kcluster.basics.partitions import TopicPartition
-from kcluster.check.history import OK, SentRecord
 from kcluster.client_core.exchange import ASK_AGAIN, OutgoingRequest
 from kcluster.client_core.producer import Delivery, FailedBatch, ProducerCore, ProducerSettings
 from kcluster.errors import ErrorCode
+from kcluster.guarantee_checks.history import OK, SentRecord
 from kcluster.sim.clients.application import OnResponse, SimApplication
 from kcluster.sim.clients.sim_client import TOMBSTONES, SimClient, Sleep, Task
 from kcluster.sim.world import WALL_START_MS

@@ -27,7 +27,7 @@ from multiprocessing import get_context
 from pathlib import Path
 from statistics import median
 
-from kcluster.check.observations import InvariantViolated
+from kcluster.guarantee_checks.observations import InvariantViolated
 from kcluster.sim.cluster import NotReached, StepLimit
 from kcluster.sim.mutants.controller import CONTROLLER_MUTANTS
 from kcluster.sim.mutants.files import FILE_MUTANTS

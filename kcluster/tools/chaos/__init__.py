@@ -2,7 +2,7 @@
 
 load/            writes and reads the records, and stores what happened to each: begin here
 scenarios/       runs a file of timed faults while a load and a program of the user run
-checkers/        finds lost, duplicated and reordered records, and their causes
+load_checks/     finds lost, duplicated and reordered records, and their causes
 reports/         the verdict as a value, as text, as JUnit XML and as HTML
 kill_under_load  runs a load during the kills of `kill-broker --check`
 """

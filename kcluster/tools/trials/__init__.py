@@ -1,8 +1,9 @@
 """This package has `kcluster test-app`: does a program lose, duplicate or reorder records?
 
 The program runs twice without faults, and then once for each trial, each time on a new cluster.
-Each run records a history, and `checker/` judges the histories without any process. It also
-works during a run: from the history so far, `checker/waiting.py` decides how long the run waits.
+Each run records a history, and the checker in `program_checks/` judges the histories without any
+process. It also works during a run: from the history so far, `program_checks/waiting.py` decides
+how long the run waits.
 
     plan --> engine --> scheduling --> scenario_steps --> runs <--> checker --> report --> printing
                                                            |
@@ -37,7 +38,7 @@ proxies/               makes the requests to databases and HTTP services fail
 request_shapes/        tells these requests apart
 dependency_addresses/  finds the host, the port and the passwords in the address of a dependency
 postgres/              gives each run a copy of the user's PostgreSQL database, and reads its tables
-checker/               the histories, and the pure functions from them to a verdict
+program_checks/        the checker: the histories, and the pure functions from them to a verdict
 report                 the outcome as one value, which is also the JSON output
 printing/              the progress, and the outcome as text, JUnit XML and HTML
 """

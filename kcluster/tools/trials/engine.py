@@ -32,14 +32,14 @@ from kcluster.cluster.spec import ClusterSpec, parse_topic_option
 from kcluster.errors import CheckFailed, InvalidInput, NotFound, TimedOut, Unhealthy
 from kcluster.observe.files.record_file import file_format_warning
 from kcluster.processes.datadir.locked_directory import LockedDirectory
-from kcluster.tools.trials.checker import verdict
-from kcluster.tools.trials.checker.history import Histories, History, Problem
-from kcluster.tools.trials.checker.profile import initial_pace, learn_profile, pace_after
-from kcluster.tools.trials.checker.scenarios import NAMES, SCENARIOS
 from kcluster.tools.trials.plan import TrialOptions, TrialPlan, read_input_file
 from kcluster.tools.trials.printing import report_formats, report_text
 from kcluster.tools.trials.printing.history_file import save_histories
 from kcluster.tools.trials.printing.progress_log import ProgressLog, describe_estimate
+from kcluster.tools.trials.program_checks import verdict
+from kcluster.tools.trials.program_checks.history import Histories, History, Problem
+from kcluster.tools.trials.program_checks.profile import initial_pace, learn_profile, pace_after
+from kcluster.tools.trials.program_checks.scenarios import NAMES, SCENARIOS
 from kcluster.tools.trials.proxies import dependencies
 from kcluster.tools.trials.report import Report
 from kcluster.tools.trials.runs.reference_runs import is_batch_job, run_reference

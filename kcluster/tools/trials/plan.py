@@ -14,8 +14,8 @@ from kcluster.errors import InvalidInput
 from kcluster.observe.files import jsonl
 from kcluster.observe.files.record_checks import parse_json_object
 from kcluster.observe.files.record_file import read_records
-from kcluster.tools.trials.checker.options import CheckOptions, Expectation, InputText
-from kcluster.tools.trials.checker.results import FindingKind, decode_text
+from kcluster.tools.trials.program_checks.options import CheckOptions, Expectation, InputText
+from kcluster.tools.trials.program_checks.results import FindingKind, decode_text
 
 BREAKS: Final = {
     "at-least-once": {FindingKind.LOST},

@@ -6,8 +6,8 @@ from typing import Literal
 
 import msgspec
 
-from kcluster.tools.trials.checker.options import Expectation
-from kcluster.tools.trials.checker.results import FindingKind
+from kcluster.tools.trials.program_checks.options import Expectation
+from kcluster.tools.trials.program_checks.results import FindingKind
 
 OutcomeName = Literal["same", "differs", "not-provoked", "inconclusive", "not-applicable"]
 

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.tools.trials.checker import causes
-from kcluster.tools.trials.checker.causes import FindingCause
-from kcluster.tools.trials.checker.fixes import WORDS, Change
-from kcluster.tools.trials.checker.libraries import SPRING
-from kcluster.tools.trials.checker.results import FindingKind
+from kcluster.tools.trials.program_checks import causes
+from kcluster.tools.trials.program_checks.causes import FindingCause
+from kcluster.tools.trials.program_checks.fixes import WORDS, Change
+from kcluster.tools.trials.program_checks.libraries import SPRING
+from kcluster.tools.trials.program_checks.results import FindingKind
 from kcluster.tools.trials.report import Report, TrialFinding
 from tests.compat.clients import install
 from tests.compat.clients.services import (

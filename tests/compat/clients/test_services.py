@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.tools.trials.checker.results import FindingKind
+from kcluster.tools.trials.program_checks.results import FindingKind
 from tests.compat.clients import install
 from tests.compat.clients.services import tried
 

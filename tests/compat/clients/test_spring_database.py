@@ -11,10 +11,10 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from kcluster.tools.trials.checker import causes
-from kcluster.tools.trials.checker.fixes import WORDS, Change
-from kcluster.tools.trials.checker.libraries import SPRING
-from kcluster.tools.trials.checker.results import FindingKind
+from kcluster.tools.trials.program_checks import causes
+from kcluster.tools.trials.program_checks.fixes import WORDS, Change
+from kcluster.tools.trials.program_checks.libraries import SPRING
+from kcluster.tools.trials.program_checks.results import FindingKind
 from kcluster.tools.trials.report import Report
 from tests.compat.clients import install
 from tests.compat.clients.releases import Release

@@ -14,7 +14,7 @@ import pytest
 from kcluster.basics import interpreter
 from kcluster.tools.learn import progress
 from kcluster.tools.learn.lesson_files import ENGLISH, SHIPPED, read_lessons
-from kcluster.tools.trials.checker.waiting import LATE_S
+from kcluster.tools.trials.program_checks.waiting import LATE_S
 from tests.support.commands import program
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok

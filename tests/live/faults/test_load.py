@@ -14,10 +14,10 @@ from kcluster.cli.reports.verdict import exit_code
 from kcluster.errors import UsageError
 from kcluster.observe.process_history import UNKNOWN
 from kcluster.supervisor_client.cleanup import clean_up_logs
-from kcluster.tools.chaos.checkers.transactions import ABORTED
 from kcluster.tools.chaos.load.load import CheckedLoad
 from kcluster.tools.chaos.load.send_outcomes import OK
 from kcluster.tools.chaos.load.status_files import list_loads
+from kcluster.tools.chaos.load_checks.transactions import ABORTED
 from kcluster.tools.chaos.reports.report import LoadReport
 from kcluster.wire.records.batches import Record, build_batch, iter_batches, read_records
 from tests.support import commands

@@ -14,7 +14,7 @@ from kcluster import Cluster
 from kcluster.client import ApiError, TopicPartition
 from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.errors import InvalidInput
-from kcluster.tools.chaos.checkers.client_hazards import (
+from kcluster.tools.chaos.load_checks.client_hazards import (
     SINGLE_USES,
     ProducerConnectionWatcher,
     find_hazards,

@@ -13,9 +13,14 @@ import psycopg
 import pytest
 from psycopg.pq import TransactionStatus
 
-from kcluster.tools.trials.checker.fault_points import Failure, FaultPoint, Target, TargetKind
 from kcluster.tools.trials.dependency_addresses import parse_address
 from kcluster.tools.trials.postgres.redirect import DatabaseRedirect
+from kcluster.tools.trials.program_checks.fault_points import (
+    Failure,
+    FaultPoint,
+    Target,
+    TargetKind,
+)
 from kcluster.tools.trials.proxies.relay import TcpRelay
 from kcluster.tools.trials.proxies.request_selector import RequestSelector
 from kcluster.tools.trials.request_shapes.postgres_statements import read_statement

@@ -15,7 +15,7 @@ import msgspec
 import pytest
 
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.checker.tables import ForeignKey, Table
+from kcluster.tools.trials.program_checks.tables import ForeignKey, Table
 from tests.support.waiting import wait_until
 
 psycopg = pytest.importorskip("psycopg")

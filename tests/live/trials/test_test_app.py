@@ -19,7 +19,7 @@ import pytest
 
 from kcluster.basics import interpreter
 from kcluster.tools.learn.commands import BILLING
-from kcluster.tools.trials.checker.causes import IGNORED_FAILURE, IGNORED_SQL_ERROR
+from kcluster.tools.trials.program_checks.causes import IGNORED_FAILURE, IGNORED_SQL_ERROR
 from tests.support.commands import kcluster
 from tests.support.live import tried_programs
 from tests.support.live.servers import PASSWORD, free_port

@@ -11,20 +11,20 @@ import msgspec
 import pytest
 
 from kcluster.basics.partitions import TopicPartition
-from kcluster.check.groups import GroupMemberHistory
 from kcluster.client.admin import Admin
 from kcluster.client_core.admin import Operation
 from kcluster.core import traces
 from kcluster.core.log.checkpoints import HIGH_WATERMARKS, format_offsets
 from kcluster.errors import ErrorCode
-from kcluster.tools.chaos.checkers.load import FinalPartitionState, FinishedLoad, check_load
-from kcluster.tools.chaos.checkers.transactions import TransactionHistory
+from kcluster.guarantee_checks.groups import GroupMemberHistory
 from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
 from kcluster.tools.chaos.load.plan import LoadPlan
 from kcluster.tools.chaos.load.record_generator import RecordGenerator, pack_record_id
 from kcluster.tools.chaos.load.send_outcomes import OK, LoadMetrics, SentRecords
 from kcluster.tools.chaos.load.share_group import LoadShareGroup
 from kcluster.tools.chaos.load.topic import LoadTopic
+from kcluster.tools.chaos.load_checks.load import FinalPartitionState, FinishedLoad, check_load
+from kcluster.tools.chaos.load_checks.transactions import TransactionHistory
 from kcluster.tools.chaos.reports.report import LoadReport
 from kcluster.wire.bus.events import to_journal_line
 from kcluster.wire.messages.fetch import FetchableTopicResponse, FetchResponse, PartitionData

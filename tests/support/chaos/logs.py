@@ -6,11 +6,11 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from kcluster.basics.partitions import TopicPartition
-from kcluster.tools.chaos.checkers.records import CheckResult, RecordChecker, ReplicaToCheck
-from kcluster.tools.chaos.checkers.replicas import read_from_files
 from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
 from kcluster.tools.chaos.load.record_generator import RecordGenerator
 from kcluster.tools.chaos.load.send_outcomes import OK, SentRecords
+from kcluster.tools.chaos.load_checks.records import CheckResult, RecordChecker, ReplicaToCheck
+from kcluster.tools.chaos.load_checks.replicas import read_from_files
 from kcluster.wire.records.batches import Record, build_batch
 
 TP = TopicPartition("load", 0)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import msgspec
 
-from kcluster.tools.chaos.checkers.anomaly_causes import FINDINGS_MAX, AnomalyFinding
-from kcluster.tools.chaos.checkers.fault_periods import FAULTS_MAX, FaultPeriod
-from kcluster.tools.chaos.checkers.timeline_marks import SLOTS, TimelineMark
 from kcluster.tools.chaos.load.service_gaps import SHOWN_MAX, OutageSummary, ServiceGap
 from kcluster.tools.chaos.load.throughput_samples import INTERVALS_MAX, LoadSamples
+from kcluster.tools.chaos.load_checks.anomaly_causes import FINDINGS_MAX, AnomalyFinding
+from kcluster.tools.chaos.load_checks.fault_periods import FAULTS_MAX, FaultPeriod
+from kcluster.tools.chaos.load_checks.timeline_marks import SLOTS, TimelineMark
 from kcluster.tools.chaos.reports.report import (
     AnomalyReport,
     LoadReport,

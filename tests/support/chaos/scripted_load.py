@@ -13,7 +13,6 @@ import pytest
 from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core.results import Partition
 from kcluster.errors import NotRunning
-from kcluster.tools.chaos.checkers.load import FinalPartitionState
 from kcluster.tools.chaos.load import load as load_module
 from kcluster.tools.chaos.load.client_thread import ClientThread
 from kcluster.tools.chaos.load.reader import LoadReader
@@ -21,6 +20,7 @@ from kcluster.tools.chaos.load.record_generator import pack_record_id
 from kcluster.tools.chaos.load.topic import LoadTopic
 from kcluster.tools.chaos.load.transaction_writer import TransactionWriter
 from kcluster.tools.chaos.load.writer import WriterThread
+from kcluster.tools.chaos.load_checks.load import FinalPartitionState
 from tests.support.chaos.finished_load import GENERATOR, PARTITIONS, MadeUpLoad
 
 

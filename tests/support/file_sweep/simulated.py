@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from typing import Any
 
 from kcluster.basics.process_ids import COORDINATOR, process_name
-from kcluster.check.history import ClientHistory
 from kcluster.core.turn import Replace, StateMachine
 from kcluster.errors import CorruptLogError
+from kcluster.guarantee_checks.history import ClientHistory
 from kcluster.processes.servers.shutdown_marker import CLEAN_MARKER
 from kcluster.sim.clients.sim_client import SimClient, SimRequest
 from kcluster.sim.cluster import SimCluster, StateMachineArguments

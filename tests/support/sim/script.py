@@ -36,12 +36,11 @@ from collections.abc import Callable
 from typing import Any
 
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.check.history import ClientHistory
 from kcluster.client_core.exchange import metadata_request
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.core.traces import GroupsLoaded, MemberTrace, ReadingBegun, RequestRefused
 from kcluster.errors import ErrorCode
-from kcluster.sim.checks.cluster_observer import ClusterObserver, observe_replica, read_log_batches
+from kcluster.guarantee_checks.history import ClientHistory
 from kcluster.sim.clients.admin import create_topic, delete_topic, reassign
 from kcluster.sim.clients.consumer import SimConsumer
 from kcluster.sim.clients.sim_client import SimClient, SimProducer, SimRequest, Task
@@ -49,6 +48,11 @@ from kcluster.sim.cluster import NotReached, SimCluster
 from kcluster.sim.network import MessageLoss, NetworkConditions
 from kcluster.sim.process import SimProcess
 from kcluster.sim.scheduler import MS
+from kcluster.sim.state_checks.cluster_observer import (
+    ClusterObserver,
+    observe_replica,
+    read_log_batches,
+)
 from kcluster.sim.state_machines import make_broker, make_controller
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages import fetch as f

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.checker.history import Problem
+from kcluster.tools.trials.program_checks.history import Problem
 from kcluster.tools.trials.runs.run import RunsCancelled
 from kcluster.tools.trials.scheduling import trial_runner
 from tests.support.trials import COUNT, Scripted, results

@@ -11,8 +11,8 @@ import pytest
 
 from kcluster.errors import InvalidInput
 from kcluster.tools.trials import engine
-from kcluster.tools.trials.checker import causes
-from kcluster.tools.trials.checker.fault_points import REGISTRY, Target, TargetKind
+from kcluster.tools.trials.program_checks import causes
+from kcluster.tools.trials.program_checks.fault_points import REGISTRY, Target, TargetKind
 from kcluster.tools.trials.proxies.dependencies import DependencyRelays, unreplaced_variables
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
 from tests.support.trials import COUNT, Scripted, results, setup_of

@@ -11,10 +11,10 @@ import pytest
 
 import kcluster
 from kcluster.errors import Unhealthy, UsageError
-from kcluster.tools.trials.checker import verdict
-from kcluster.tools.trials.checker.history import CommitExtent
-from kcluster.tools.trials.checker.results import ResultRecord
 from kcluster.tools.trials.printing import report_text
+from kcluster.tools.trials.program_checks import verdict
+from kcluster.tools.trials.program_checks.history import CommitExtent
+from kcluster.tools.trials.program_checks.results import ResultRecord
 from kcluster.tools.trials.runs.run import RunsCancelled
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
 from kcluster.tools.trials.scheduling import trial_runner

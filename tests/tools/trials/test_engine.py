@@ -16,15 +16,15 @@ import pytest
 import kcluster
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY, CheckFailed, InvalidInput, Unhealthy
 from kcluster.tools.trials import engine
-from kcluster.tools.trials.checker.history import (
+from kcluster.tools.trials.program_checks.history import (
     CommitExtent,
     FaultEnded,
     History,
     Rebalanced,
     Refusal,
 )
-from kcluster.tools.trials.checker.results import FindingKind, ResultRecord
-from kcluster.tools.trials.checker.scenarios import NAMES, SCENARIOS
+from kcluster.tools.trials.program_checks.results import FindingKind, ResultRecord
+from kcluster.tools.trials.program_checks.scenarios import NAMES, SCENARIOS
 from kcluster.tools.trials.runs.run import ProgramExited, RunsCancelled
 from kcluster.tools.trials.scenario_steps import STEPS
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered

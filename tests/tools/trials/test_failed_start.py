@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kcluster.errors import InvalidInput
-from kcluster.tools.trials.checker.history import History
 from kcluster.tools.trials.plan import TrialPlan
+from kcluster.tools.trials.program_checks.history import History
 from kcluster.tools.trials.runs.failed_start import Observations, explain_failed_start
 
 BOOTSTRAP = "localhost:41001,localhost:41002,localhost:41003"

@@ -11,9 +11,9 @@ import msgspec
 import pytest
 
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.checker.results import ResultRecord
-from kcluster.tools.trials.checker.verdict import judge
 from kcluster.tools.trials.printing.history_file import FILES_MAX, load_histories
+from kcluster.tools.trials.program_checks.results import ResultRecord
+from kcluster.tools.trials.program_checks.verdict import judge
 from tests.support.trials import COUNT, Scripted, results
 
 

@@ -7,7 +7,6 @@ import random
 
 import pytest
 
-from kcluster.tools.trials.checker.fault_points import Failure
 from kcluster.tools.trials.postgres import redirect as redirect_module
 from kcluster.tools.trials.postgres import sql_errors
 from kcluster.tools.trials.postgres.redirect import (
@@ -16,6 +15,7 @@ from kcluster.tools.trials.postgres.redirect import (
     RedirectRefusal,
 )
 from kcluster.tools.trials.postgres.sql_errors import SqlErrorInjector
+from kcluster.tools.trials.program_checks.fault_points import Failure
 from kcluster.tools.trials.request_shapes.postgres_statements import (
     Role,
     find_outside_action,

@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.checker import refusals
-from kcluster.tools.trials.checker.history import History
+from kcluster.tools.trials.program_checks import refusals
+from kcluster.tools.trials.program_checks.history import History
 from kcluster.wire.bus.monitoring import RefusedRequest
 from tests.support.trials import COUNT, Scripted, results
 

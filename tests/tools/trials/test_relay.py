@@ -16,7 +16,12 @@ import pytest
 from kcluster.basics import open_files
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials import dependency_addresses
-from kcluster.tools.trials.checker.fault_points import Failure, FaultPoint, Target, TargetKind
+from kcluster.tools.trials.program_checks.fault_points import (
+    Failure,
+    FaultPoint,
+    Target,
+    TargetKind,
+)
 from kcluster.tools.trials.proxies import http_sink
 from kcluster.tools.trials.proxies import relay as relay_module
 from kcluster.tools.trials.proxies.http_sink import HttpSink

@@ -8,15 +8,20 @@ import pytest
 from msgspec.structs import replace
 
 from kcluster.tools.trials import engine
-from kcluster.tools.trials.checker.fault_points import FaultPoint, PointFailure, Target, TargetKind
-from kcluster.tools.trials.checker.history import (
+from kcluster.tools.trials.program_checks.fault_points import (
+    FaultPoint,
+    PointFailure,
+    Target,
+    TargetKind,
+)
+from kcluster.tools.trials.program_checks.history import (
     CommitExtent,
     Committed,
     Ended,
     History,
     InputGiven,
 )
-from kcluster.tools.trials.checker.scenarios import Trial
+from kcluster.tools.trials.program_checks.scenarios import Trial
 from kcluster.tools.trials.scheduling import schedule, trial_runner
 from kcluster.tools.trials.scheduling.schedule import Task
 from kcluster.tools.trials.scheduling.sweeps import Sweep

@@ -12,8 +12,8 @@ from types import SimpleNamespace
 import pytest
 
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.checker.results import EXAMPLE_CHARACTERS, ResultRecord
 from kcluster.tools.trials.printing.secret_mask import SecretMask
+from kcluster.tools.trials.program_checks.results import EXAMPLE_CHARACTERS, ResultRecord
 from kcluster.tools.trials.runs import program_instance
 from tests.support.trials import Scripted, results, setup_of
 

@@ -8,8 +8,8 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
-from kcluster.tools.trials.checker.fault_points import PointFailure, Target, TargetKind
-from kcluster.tools.trials.checker.scenarios import Trial
+from kcluster.tools.trials.program_checks.fault_points import PointFailure, Target, TargetKind
+from kcluster.tools.trials.program_checks.scenarios import Trial
 from kcluster.tools.trials.request_shapes import RequestShape
 from kcluster.tools.trials.request_shapes.postgres_statements import read_statement
 from kcluster.tools.trials.scheduling import tracing, trial_runner

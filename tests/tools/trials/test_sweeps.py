@@ -6,16 +6,16 @@ import re
 
 import pytest
 
-from kcluster.tools.trials.checker import causes
-from kcluster.tools.trials.checker.fault_points import (
+from kcluster.tools.trials.program_checks import causes
+from kcluster.tools.trials.program_checks.fault_points import (
     COORDINATORS,
     FaultPoint,
     PointFailure,
     Target,
     TargetKind,
 )
-from kcluster.tools.trials.checker.history import CommitExtent, Refusal
-from kcluster.tools.trials.checker.options import InputText
+from kcluster.tools.trials.program_checks.history import CommitExtent, Refusal
+from kcluster.tools.trials.program_checks.options import InputText
 from kcluster.tools.trials.proxies.request_selector import RequestSelector
 from kcluster.tools.trials.request_shapes import RequestShape
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered, Patience

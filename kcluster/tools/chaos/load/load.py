@@ -1,4 +1,4 @@
-"""Writes and reads records while faults happen. `checkers/load.py` then checks every replica.
+"""Writes and reads records while faults happen. `load_checks/load.py` then checks every replica.
 
     CheckedLoad(plan, cluster)
       .prepare()          creates the topic, and notes the current end of each partition
@@ -23,13 +23,11 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics import clock
 from kcluster.basics.clock import wall_ms
-from kcluster.check.groups import GroupMemberHistory
 from kcluster.client.admin import Admin, connect_admin
 from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core.producer import ProducerSettings
 from kcluster.errors import UsageError
-from kcluster.tools.chaos.checkers.load import FinalPartitionState, FinishedLoad, check_load
-from kcluster.tools.chaos.checkers.transactions import TransactionHistory
+from kcluster.guarantee_checks.groups import GroupMemberHistory
 from kcluster.tools.chaos.load.client_thread import ClientThread
 from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
 from kcluster.tools.chaos.load.plan import LoadPlan
@@ -40,6 +38,8 @@ from kcluster.tools.chaos.load.status_files import LoadPhase, LoadStatusPublishe
 from kcluster.tools.chaos.load.topic import AGAIN_S, LoadTopic
 from kcluster.tools.chaos.load.transaction_writer import TransactionWriter
 from kcluster.tools.chaos.load.writer import NonTransactionalWriter
+from kcluster.tools.chaos.load_checks.load import FinalPartitionState, FinishedLoad, check_load
+from kcluster.tools.chaos.load_checks.transactions import TransactionHistory
 from kcluster.tools.chaos.reports import last_verdict
 from kcluster.tools.chaos.reports.report import LoadFigures, LoadReport, LoadSettings
 

@@ -13,7 +13,6 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from kcluster.basics.partitions import TopicPartition
-from kcluster.check.groups import GroupMemberHistory
 from kcluster.client.consumer import Consumer
 from kcluster.client_core.consumer import (
     ConsumerRecord,
@@ -22,6 +21,7 @@ from kcluster.client_core.consumer import (
     OffsetSpecType,
 )
 from kcluster.client_core.group_consumer import PartitionsAssigned
+from kcluster.guarantee_checks.groups import GroupMemberHistory
 from kcluster.tools.chaos.load.client_thread import ClientThread
 from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
 from kcluster.tools.chaos.load.service_gaps import SERVICE_MS

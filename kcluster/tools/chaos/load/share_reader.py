@@ -20,9 +20,9 @@ from kcluster.client_core.share_fetch_observer import (
     OnResponse,
 )
 from kcluster.client_core.share_records import AcknowledgeOutcome
-from kcluster.tools.chaos.checkers.share_groups import should_release
 from kcluster.tools.chaos.load.reader import POLL_MS, LoadReader
 from kcluster.tools.chaos.load.share_deliveries import DeliveryTracker
+from kcluster.tools.chaos.load_checks.share_groups import should_release
 
 
 @dataclass(eq=False, repr=False, kw_only=True)

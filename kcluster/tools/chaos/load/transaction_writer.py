@@ -16,9 +16,9 @@ from typing import Final
 
 from kcluster.client.producer import Producer
 from kcluster.errors import ApiError, ProducerFailed
-from kcluster.tools.chaos.checkers.transactions import ABORTED, TransactionHistory
 from kcluster.tools.chaos.load.send_outcomes import OK, UNKNOWN
 from kcluster.tools.chaos.load.writer import AGAIN_S, BROKEN, BURST, WriterThread
+from kcluster.tools.chaos.load_checks.transactions import ABORTED, TransactionHistory
 
 ABORTS: Final = 0.2
 """The share of transactions that are aborted on purpose."""

@@ -12,8 +12,8 @@ from typing import Final
 
 from kcluster.basics.clock import format_time_of_day
 from kcluster.basics.wording import duration_text
-from kcluster.tools.chaos.checkers.fault_periods import FaultPeriod
-from kcluster.tools.chaos.checkers.timeline_marks import ANOMALY
+from kcluster.tools.chaos.load_checks.fault_periods import FaultPeriod
+from kcluster.tools.chaos.load_checks.timeline_marks import ANOMALY
 from kcluster.tools.chaos.reports.escaping import escape_text
 from kcluster.tools.chaos.reports.report import LoadReport, LoadTimeline
 from kcluster.tools.chaos.reports.wording import writer_and_reader_outages

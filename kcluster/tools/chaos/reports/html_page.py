@@ -11,8 +11,8 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from kcluster.basics.wording import duration_text, pluralize
-from kcluster.tools.chaos.checkers.anomaly_causes import AnomalyFinding
-from kcluster.tools.chaos.checkers.timeline_marks import REACTIONS
+from kcluster.tools.chaos.load_checks.anomaly_causes import AnomalyFinding
+from kcluster.tools.chaos.load_checks.timeline_marks import REACTIONS
 from kcluster.tools.chaos.reports import chart
 from kcluster.tools.chaos.reports.escaping import escape_text
 from kcluster.tools.chaos.reports.report import LoadReport, LoadTimeline

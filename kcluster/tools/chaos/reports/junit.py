@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final, Literal, NamedTuple, TypeAlias
 
-from kcluster.tools.chaos.checkers.anomaly_causes import OF_SHARE_GROUPS
+from kcluster.tools.chaos.load_checks.anomaly_causes import OF_SHARE_GROUPS
 from kcluster.tools.chaos.reports.escaping import escape_text
 from kcluster.tools.chaos.reports.report import LoadReport
 from kcluster.tools.chaos.reports.wording import (

@@ -14,17 +14,21 @@ import msgspec
 from msgspec.structs import replace
 
 from kcluster.basics.wording import pluralize
-from kcluster.check.anomalies import JEPSEN
-from kcluster.tools.chaos.checkers.anomaly_causes import MAY_FOLLOW, OF_SHARE_GROUPS, AnomalyFinding
-from kcluster.tools.chaos.checkers.check_result import CheckResult
-from kcluster.tools.chaos.checkers.client_hazards import Hazard
-from kcluster.tools.chaos.checkers.fault_periods import FaultPeriod
-from kcluster.tools.chaos.checkers.records import is_anomaly_forbidden
-from kcluster.tools.chaos.checkers.timeline_marks import TimelineMark
+from kcluster.guarantee_checks.anomalies import JEPSEN
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
 from kcluster.tools.chaos.load.service_gaps import OutageSummary
 from kcluster.tools.chaos.load.status_files import LoadVerdict
 from kcluster.tools.chaos.load.throughput_samples import LoadSamples, round_figure
+from kcluster.tools.chaos.load_checks.anomaly_causes import (
+    MAY_FOLLOW,
+    OF_SHARE_GROUPS,
+    AnomalyFinding,
+)
+from kcluster.tools.chaos.load_checks.check_result import CheckResult
+from kcluster.tools.chaos.load_checks.client_hazards import Hazard
+from kcluster.tools.chaos.load_checks.fault_periods import FaultPeriod
+from kcluster.tools.chaos.load_checks.records import is_anomaly_forbidden
+from kcluster.tools.chaos.load_checks.timeline_marks import TimelineMark
 
 SCHEMA: Final = 1
 

@@ -8,8 +8,8 @@ from typing import Final
 import msgspec
 
 from kcluster.basics.wording import duration_text, pluralize
-from kcluster.tools.chaos.checkers.anomaly_causes import OF_SHARE_GROUPS, WORDS
 from kcluster.tools.chaos.load.service_gaps import SERVICE_MS, OutageSummary
+from kcluster.tools.chaos.load_checks.anomaly_causes import OF_SHARE_GROUPS, WORDS
 from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport, ShareCounts
 
 SHOWN_MAX: Final = 10

@@ -32,8 +32,8 @@ from kcluster.processes.user_programs import ProgramRunner
 from kcluster.processes.worker import Interrupts
 from kcluster.supervisor_client.emulated_release import parse_kafka_release, require_same_release
 from kcluster.supervisor_client.find import recorded_cluster
-from kcluster.tools.chaos.checkers.client_hazards import ProducerConnectionWatcher, find_hazards
 from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan
+from kcluster.tools.chaos.load_checks.client_hazards import ProducerConnectionWatcher, find_hazards
 from kcluster.tools.chaos.reports import last_verdict
 from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport
 from kcluster.tools.chaos.reports.wording import as_json, describe_exit

@@ -19,7 +19,7 @@ from kcluster.observe.event_traces import Died, trace_of
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.datadir.journal import last_events
 from kcluster.supervisor_client.directories import cluster_directory
-from kcluster.tools.chaos.checkers.fault_periods import command_effect_time_ms
+from kcluster.tools.chaos.load_checks.fault_periods import command_effect_time_ms
 from kcluster.tools.chaos.scenarios.scenario import (
     SHIPPED,
     Scenario,

@@ -20,8 +20,8 @@ from typing import Any, Final
 
 import psycopg
 
-from kcluster.tools.trials.checker.results import decode_text
-from kcluster.tools.trials.checker.tables import ForeignKey
+from kcluster.tools.trials.program_checks.results import decode_text
+from kcluster.tools.trials.program_checks.tables import ForeignKey
 
 LOCK_TIMEOUT_MS: Final = 10
 """A transaction gives up long before the server looks for a deadlock, which it does after one

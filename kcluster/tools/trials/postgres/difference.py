@@ -9,13 +9,13 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
-from kcluster.tools.trials.checker.results import ResultRecord
 from kcluster.tools.trials.postgres.catalog import (
     VERSION_HASH,
     Heap,
     Relation,
     Transaction,
 )
+from kcluster.tools.trials.program_checks.results import ResultRecord
 
 ROW_BYTES: Final = 256
 """Each changed row counts with this many bytes besides its text."""

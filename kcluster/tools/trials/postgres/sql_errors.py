@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from kcluster.tools.trials.checker.fault_points import Failure
+from kcluster.tools.trials.program_checks.fault_points import Failure
 from kcluster.tools.trials.request_shapes.byte_stream import HEAD_BYTES
 from kcluster.tools.trials.request_shapes.postgres import (
     STATEMENT_BYTES_MAX,

@@ -30,8 +30,6 @@ import psycopg
 from psycopg import errors
 
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.checker.results import Results
-from kcluster.tools.trials.checker.tables import Table
 from kcluster.tools.trials.postgres.catalog import (
     VERSION_HASH,
     Catalog,
@@ -54,6 +52,8 @@ from kcluster.tools.trials.postgres.difference import (
     TableCopy,
     TableDifference,
 )
+from kcluster.tools.trials.program_checks.results import Results
+from kcluster.tools.trials.program_checks.tables import Table
 
 BYTES_MAX: Final = 64 << 20
 """The limit for the changed rows of all tables together, as text. The digests have it too."""

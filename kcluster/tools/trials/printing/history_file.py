@@ -16,8 +16,8 @@ from typing import Final
 import msgspec
 
 from kcluster.supervisor_client.directories import data_home
-from kcluster.tools.trials.checker.history import Histories
 from kcluster.tools.trials.printing.secret_mask import SecretMask
+from kcluster.tools.trials.program_checks.history import Histories
 
 FILES_MAX: Final = 10
 """Older files are deleted."""

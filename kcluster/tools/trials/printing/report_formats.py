@@ -10,11 +10,11 @@ from typing import Final
 from kcluster.basics.wording import join_truncated, join_with_and, pluralize
 from kcluster.tools.chaos.reports import html_page, junit
 from kcluster.tools.chaos.reports.escaping import escape_text
-from kcluster.tools.trials.checker.expected_output import FIELDS_NAMED
-from kcluster.tools.trials.checker.fault_points import BREAK, REGISTRY
-from kcluster.tools.trials.checker.history import STOPPED
-from kcluster.tools.trials.checker.results import FindingKind
-from kcluster.tools.trials.checker.scenarios import Requirement
+from kcluster.tools.trials.program_checks.expected_output import FIELDS_NAMED
+from kcluster.tools.trials.program_checks.fault_points import BREAK, REGISTRY
+from kcluster.tools.trials.program_checks.history import STOPPED
+from kcluster.tools.trials.program_checks.results import FindingKind
+from kcluster.tools.trials.program_checks.scenarios import Requirement
 from kcluster.tools.trials.report import (
     OutputReport,
     PointReport,

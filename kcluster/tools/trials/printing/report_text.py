@@ -12,8 +12,8 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from kcluster.basics.wording import join_with_and, pluralize
-from kcluster.tools.trials.checker.history import STOPPED
 from kcluster.tools.trials.printing import report_formats as formats
+from kcluster.tools.trials.program_checks.history import STOPPED
 from kcluster.tools.trials.report import Report, TrialFinding, TrialReport
 
 GAPS_MAX: Final = 6

@@ -21,7 +21,6 @@ import msgspec
 from kcluster.basics import open_files
 from kcluster.basics.addresses import LOOPBACK_HOSTS
 from kcluster.errors import InvalidInput, Unhealthy
-from kcluster.tools.trials.checker.fault_points import REGISTRY, Target, TargetKind
 from kcluster.tools.trials.dependency_addresses import (
     AddressError,
 )
@@ -29,6 +28,7 @@ from kcluster.tools.trials.plan import RUN_NUMBER, TrialPlan
 from kcluster.tools.trials.postgres.option import with_copiers
 from kcluster.tools.trials.postgres.redirect import DatabaseRedirect
 from kcluster.tools.trials.printing.secret_mask import SecretMask, find_secrets
+from kcluster.tools.trials.program_checks.fault_points import REGISTRY, Target, TargetKind
 from kcluster.tools.trials.proxies.dependency_options import (
     Dependency,
     check_address,

@@ -14,8 +14,8 @@ from http import HTTPStatus
 from typing import Any, Final
 
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.checker.results import GZIP_MAGIC, ResultRecord, inflate, shorten
 from kcluster.tools.trials.dependency_addresses import LOOPBACK
+from kcluster.tools.trials.program_checks.results import GZIP_MAGIC, ResultRecord, inflate, shorten
 from kcluster.world.http_body import MalformedBodyError, read_body_parts
 
 BYTES_MAX: Final = 64 << 20

@@ -25,7 +25,6 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from kcluster.basics import open_files
-from kcluster.tools.trials.checker.fault_points import Failure
 from kcluster.tools.trials.dependency_addresses import LOOPBACK, DependencyAddress
 from kcluster.tools.trials.postgres.redirect import (
     DatabaseRedirect,
@@ -33,6 +32,7 @@ from kcluster.tools.trials.postgres.redirect import (
     RedirectRefusal,
 )
 from kcluster.tools.trials.postgres.sql_errors import SqlErrorInjector
+from kcluster.tools.trials.program_checks.fault_points import Failure
 from kcluster.tools.trials.proxies.request_selector import RequestSelector
 from kcluster.tools.trials.request_shapes import RequestShape, ShapeReader, Statement
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import zlib
 
-from kcluster.tools.trials.checker.fault_points import FaultPoint
+from kcluster.tools.trials.program_checks.fault_points import FaultPoint
 from kcluster.tools.trials.request_shapes import RequestShape
 
 

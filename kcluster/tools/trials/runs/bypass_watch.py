@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 
-from kcluster.tools.trials.checker.history import Problem
+from kcluster.tools.trials.program_checks.history import Problem
 from kcluster.tools.trials.proxies.dependency_options import Dependency
 from kcluster.tools.trials.runs.program_instance import ProgramInstance
 

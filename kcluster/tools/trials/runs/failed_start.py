@@ -17,9 +17,9 @@ import msgspec
 from kcluster.basics.addresses import LOOPBACK_HOSTS
 from kcluster.basics.wording import join_truncated
 from kcluster.cluster.program_env import names_first_broker, parse_address_variables
-from kcluster.tools.trials.checker.history import History
-from kcluster.tools.trials.checker.profile import is_library_topic
 from kcluster.tools.trials.plan import TrialPlan
+from kcluster.tools.trials.program_checks.history import History
+from kcluster.tools.trials.program_checks.profile import is_library_topic
 
 EXIT_HINTS: Final = {
     0: "run the program in the foreground; a job has to read its input before it exits with 0",

@@ -22,9 +22,9 @@ from kcluster.client_core.results import SHARE, Group
 from kcluster.cluster import Cluster
 from kcluster.errors import ApiError, Unhealthy, UsageError
 from kcluster.observe.files.jsonl import InputRecord
-from kcluster.tools.trials.checker.history import CommitExtent
-from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.plan import InputFile, TrialPlan
+from kcluster.tools.trials.program_checks.history import CommitExtent
+from kcluster.tools.trials.program_checks.options import Line
 from kcluster.tools.trials.runs.program_instance import ProgramInstance
 from kcluster.wire.bus.monitoring import ClientConnection
 

@@ -1,7 +1,7 @@
 """Lets the program finish its work after a fault, as an operator would, and reads its results.
 
-This file decides nothing. It does what the rule in `checker/waiting.py` says, until that says to
-end the run.
+This file decides nothing. It does what the rule in `program_checks/waiting.py` says, until that
+says to end the run.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from kcluster.basics.wording import pluralize
-from kcluster.tools.trials.checker.decision import Obstacle
-from kcluster.tools.trials.checker.history import (
+from kcluster.tools.trials.program_checks.decision import Obstacle
+from kcluster.tools.trials.program_checks.history import (
     Abandoned,
     Ended,
     History,
@@ -22,10 +22,10 @@ from kcluster.tools.trials.checker.history import (
     Stopped,
     Written,
 )
-from kcluster.tools.trials.checker.profile import Profile, result_topics
-from kcluster.tools.trials.checker.results import Results
-from kcluster.tools.trials.checker.run_comparison import RunComparison, Shortfall
-from kcluster.tools.trials.checker.waiting import Completeness, Status, assess
+from kcluster.tools.trials.program_checks.profile import Profile, result_topics
+from kcluster.tools.trials.program_checks.results import Results
+from kcluster.tools.trials.program_checks.run_comparison import RunComparison, Shortfall
+from kcluster.tools.trials.program_checks.waiting import Completeness, Status, assess
 from kcluster.tools.trials.runs.run import ProgramRun, RunsCancelled, run_title
 
 READ_S: Final = 2

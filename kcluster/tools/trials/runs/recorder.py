@@ -11,7 +11,7 @@ from typing import Any, Final
 from kcluster.basics.partitions import TopicPartition
 from kcluster.cluster import Cluster
 from kcluster.errors import ApiError
-from kcluster.tools.trials.checker.history import (
+from kcluster.tools.trials.program_checks.history import (
     Committed,
     Event,
     Exited,
@@ -22,8 +22,8 @@ from kcluster.tools.trials.checker.history import (
     Worked,
     Written,
 )
-from kcluster.tools.trials.checker.libraries import ClientProfile, Place, find_signs
-from kcluster.tools.trials.checker.waiting import Progress
+from kcluster.tools.trials.program_checks.libraries import ClientProfile, Place, find_signs
+from kcluster.tools.trials.program_checks.waiting import Progress
 from kcluster.tools.trials.proxies.dependencies import DependencyRelays
 from kcluster.tools.trials.runs.feeders import Feeder
 from kcluster.tools.trials.runs.program_instance import ProgramInstance

@@ -15,9 +15,9 @@ from msgspec.structs import replace
 
 from kcluster.basics import clock
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.checker import refusals
-from kcluster.tools.trials.checker.fault_points import BREAK, Target, TargetKind
-from kcluster.tools.trials.checker.history import (
+from kcluster.tools.trials.program_checks import refusals
+from kcluster.tools.trials.program_checks.fault_points import BREAK, Target, TargetKind
+from kcluster.tools.trials.program_checks.history import (
     CommitExtent,
     Ended,
     Exited,
@@ -27,15 +27,15 @@ from kcluster.tools.trials.checker.history import (
     Question,
     ResultsRead,
 )
-from kcluster.tools.trials.checker.options import Line
-from kcluster.tools.trials.checker.profile import (
+from kcluster.tools.trials.program_checks.options import Line
+from kcluster.tools.trials.program_checks.profile import (
     COMMIT_PROBE_S,
     Profile,
     commit_interval_s,
     may_have_dead_letters,
     result_topics,
 )
-from kcluster.tools.trials.checker.waiting import Pace
+from kcluster.tools.trials.program_checks.waiting import Pace
 from kcluster.tools.trials.runs.feeders import SKIPPED, CommandFeeder, TopicFeeder
 from kcluster.tools.trials.runs.run import QUIET_S, ProgramRun, never, open_run
 from kcluster.tools.trials.runs.shared_setup import SharedSetup
@@ -106,8 +106,8 @@ def is_batch_job(setup: SharedSetup, pace: Pace, references: Sequence[History]) 
 
 
 def ask_program(setup: SharedSetup, profile: Profile, question: Question) -> History:
-    """Make the reference that answers a question of `checker/repetition.py`. A program that fails
-    on this input has answered too, with what it has shown until then. Raises Unhealthy if the
+    """Make the reference that answers a question of `program_checks/repetition.py`. A program that
+    fails on this input has answered too, with what it has shown until then. Raises Unhealthy if the
     program does not start."""
     setup.progress.say(_PROGRESS[question])
     history = History(question=question)

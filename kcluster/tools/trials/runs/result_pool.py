@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from kcluster.tools.trials.checker.expected_output import ExpectedOutput
-from kcluster.tools.trials.checker.profile import Profile
-from kcluster.tools.trials.checker.results import ResultRecord, fingerprint_of
+from kcluster.tools.trials.program_checks.expected_output import ExpectedOutput
+from kcluster.tools.trials.program_checks.profile import Profile
+from kcluster.tools.trials.program_checks.results import ResultRecord, fingerprint_of
 
 LARGE_BYTES: Final = 2 << 20
 FIELD_BYTES: Final = 100

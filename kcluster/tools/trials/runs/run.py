@@ -20,8 +20,9 @@ from kcluster.processes.user_programs import ProgramRunner
 from kcluster.supervisor_client.cluster_file import is_free_for_new_cluster
 from kcluster.supervisor_client.deletion import Caller, permit_deletion
 from kcluster.supervisor_client.directories import data_home
-from kcluster.tools.trials.checker.fault_points import TargetKind
-from kcluster.tools.trials.checker.history import (
+from kcluster.tools.trials.plan import TrialPlan
+from kcluster.tools.trials.program_checks.fault_points import TargetKind
+from kcluster.tools.trials.program_checks.history import (
     CommitExtent,
     Exited,
     History,
@@ -36,11 +37,16 @@ from kcluster.tools.trials.checker.history import (
     TransactionsLeftOpen,
     Worked,
 )
-from kcluster.tools.trials.checker.options import Line
-from kcluster.tools.trials.checker.profile import dirty_database_error
-from kcluster.tools.trials.checker.results import STATE
-from kcluster.tools.trials.checker.waiting import Completeness, Pace, Progress, Status, assess
-from kcluster.tools.trials.plan import TrialPlan
+from kcluster.tools.trials.program_checks.options import Line
+from kcluster.tools.trials.program_checks.profile import dirty_database_error
+from kcluster.tools.trials.program_checks.results import STATE
+from kcluster.tools.trials.program_checks.waiting import (
+    Completeness,
+    Pace,
+    Progress,
+    Status,
+    assess,
+)
 from kcluster.tools.trials.proxies.dependencies import DependencyRelays
 from kcluster.tools.trials.runs.bypass_watch import BypassWatch
 from kcluster.tools.trials.runs.failed_start import Observations, explain_failed_start

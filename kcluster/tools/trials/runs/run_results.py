@@ -10,9 +10,9 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.client import Consumer
 from kcluster.cluster import Cluster
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.checker.results import STATE, ResultRecord, Results
-from kcluster.tools.trials.checker.tables import Table
 from kcluster.tools.trials.plan import TrialPlan
+from kcluster.tools.trials.program_checks.results import STATE, ResultRecord, Results
+from kcluster.tools.trials.program_checks.tables import Table
 from kcluster.tools.trials.proxies.dependencies import DependencyRelays
 from kcluster.tools.trials.runs.feeders import Feeder
 from kcluster.tools.trials.runs.program_instance import ProgramInstance

@@ -9,7 +9,7 @@ from kcluster.errors import UsageError
 from kcluster.registry.client import local_registry_client
 from kcluster.registry.record_serde import topic_encoder
 from kcluster.registry.values import Undecodable, ValueDecoder
-from kcluster.tools.trials.checker.results import ResultRecord, decode_text
+from kcluster.tools.trials.program_checks.results import ResultRecord, decode_text
 
 if TYPE_CHECKING:
     from kcluster.client import ConsumerRecord

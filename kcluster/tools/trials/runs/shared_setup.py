@@ -11,11 +11,11 @@ import msgspec
 
 from kcluster.cluster.spec import ClusterSpec
 from kcluster.supervisor_client.deletion import DeletionPermit
-from kcluster.tools.trials.checker.history import Histories, Problem
-from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.plan import InputFile, TrialPlan
 from kcluster.tools.trials.printing.progress_log import ProgressLog
 from kcluster.tools.trials.printing.secret_mask import SecretMask
+from kcluster.tools.trials.program_checks.history import Histories, Problem
+from kcluster.tools.trials.program_checks.options import Line
 from kcluster.tools.trials.proxies.dependency_options import Dependency
 from kcluster.tools.trials.runs.result_pool import ResultPool
 

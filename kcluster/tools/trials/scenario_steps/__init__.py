@@ -16,9 +16,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from kcluster.tools.trials.checker.fault_points import Failure
-from kcluster.tools.trials.checker.history import History
-from kcluster.tools.trials.checker.profile import Profile
+from kcluster.tools.trials.program_checks.fault_points import Failure
+from kcluster.tools.trials.program_checks.history import History
+from kcluster.tools.trials.program_checks.profile import Profile
 from kcluster.tools.trials.runs.finishing import finish_run
 from kcluster.tools.trials.runs.run import open_run
 from kcluster.tools.trials.runs.shared_setup import SharedSetup

@@ -17,7 +17,7 @@ from typing import IO, Final
 
 from kcluster.errors import Unhealthy
 from kcluster.processes.user_programs import shell_with_user_limit
-from kcluster.tools.trials.checker.history import Killed
+from kcluster.tools.trials.program_checks.history import Killed
 from kcluster.tools.trials.runs.program_instance import command_error
 from kcluster.tools.trials.runs.run import ProgramRun
 

@@ -17,8 +17,8 @@ import msgspec
 from kcluster.basics.partitions import TopicPartition
 from kcluster.cluster.faults import InjectedFault
 from kcluster.errors import KclusterError
-from kcluster.tools.trials.checker.fault_points import Target, TargetKind
-from kcluster.tools.trials.checker.history import (
+from kcluster.tools.trials.program_checks.fault_points import Target, TargetKind
+from kcluster.tools.trials.program_checks.history import (
     CommitExtent,
     FaultBegan,
     FaultEnded,
@@ -26,10 +26,10 @@ from kcluster.tools.trials.checker.history import (
     Refusal,
     ResultsRead,
 )
-from kcluster.tools.trials.checker.ledger import build_ledger
-from kcluster.tools.trials.checker.profile import Profile
-from kcluster.tools.trials.checker.scenarios import Trial
-from kcluster.tools.trials.checker.waiting import Status
+from kcluster.tools.trials.program_checks.ledger import build_ledger
+from kcluster.tools.trials.program_checks.profile import Profile
+from kcluster.tools.trials.program_checks.scenarios import Trial
+from kcluster.tools.trials.program_checks.waiting import Status
 from kcluster.tools.trials.runs.finishing import dead_letter_topics
 from kcluster.tools.trials.runs.run import BLOCKED_STATE_S, QUIET_S, ProgramRun
 from kcluster.tools.trials.scheduling.trial_planning import InputPhases

@@ -9,8 +9,8 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import pluralize
 from kcluster.client_core.partitioner import partition_of_key
 from kcluster.observe.files.jsonl import InputRecord
-from kcluster.tools.trials.checker.fault_points import Failure
-from kcluster.tools.trials.checker.history import CommitExtent, FaultBegan, InputAborted
+from kcluster.tools.trials.program_checks.fault_points import Failure
+from kcluster.tools.trials.program_checks.history import CommitExtent, FaultBegan, InputAborted
 from kcluster.tools.trials.runs.feeders import Item, TopicFeeder
 from kcluster.tools.trials.runs.run import QUIET_S, never
 from kcluster.tools.trials.scenario_steps.context import (

@@ -8,7 +8,7 @@ from typing import Final
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.errors import ApiError
-from kcluster.tools.trials.checker.history import CommitExtent
+from kcluster.tools.trials.program_checks.history import CommitExtent
 from kcluster.tools.trials.runs.run import ProgramRun, never
 from kcluster.tools.trials.scenario_steps.context import (
     UNTIL_HEALED_S,

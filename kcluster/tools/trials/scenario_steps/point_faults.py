@@ -6,9 +6,9 @@ import contextlib
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from kcluster.tools.trials.checker.fault_points import COORDINATORS, PointFailure, PointFault
-from kcluster.tools.trials.checker.history import FaultBegan, FaultEnded
-from kcluster.tools.trials.checker.run_comparison import RunComparison
+from kcluster.tools.trials.program_checks.fault_points import COORDINATORS, PointFailure, PointFault
+from kcluster.tools.trials.program_checks.history import FaultBegan, FaultEnded
+from kcluster.tools.trials.program_checks.run_comparison import RunComparison
 from kcluster.tools.trials.proxies.request_selector import RequestSelector
 from kcluster.tools.trials.runs.finishing import read_dead_letters
 from kcluster.tools.trials.scenario_steps.context import (

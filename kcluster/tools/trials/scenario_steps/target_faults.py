@@ -8,8 +8,8 @@ from typing import Final
 
 from kcluster.basics.clock import wall_ms
 from kcluster.errors import ApiError
-from kcluster.tools.trials.checker.fault_points import Failure
-from kcluster.tools.trials.checker.history import Killed, Rebalanced
+from kcluster.tools.trials.program_checks.fault_points import Failure
+from kcluster.tools.trials.program_checks.history import Killed, Rebalanced
 from kcluster.tools.trials.runs.run import ProgramRun, never
 from kcluster.tools.trials.scenario_steps.context import Patience, TrialContext
 from kcluster.tools.trials.scenario_steps.targets import FaultTarget, open_target

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from kcluster.cluster.faults import InjectedFault
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.checker.fault_points import REGISTRY, Failure, TargetKind
-from kcluster.tools.trials.checker.results import Results
+from kcluster.tools.trials.program_checks.fault_points import REGISTRY, Failure, TargetKind
+from kcluster.tools.trials.program_checks.results import Results
 from kcluster.tools.trials.scenario_steps.break_and_repair import break_then_repair
 from kcluster.tools.trials.scenario_steps.context import (
     UNTIL_HEALED_S,

@@ -7,9 +7,9 @@ import signal
 import time
 from collections.abc import Iterator
 
-from kcluster.tools.trials.checker.fault_points import Failure
-from kcluster.tools.trials.checker.history import SuccessorUnfinished
-from kcluster.tools.trials.checker.verdict import SUCCESSOR_EXITS
+from kcluster.tools.trials.program_checks.fault_points import Failure
+from kcluster.tools.trials.program_checks.history import SuccessorUnfinished
+from kcluster.tools.trials.program_checks.verdict import SUCCESSOR_EXITS
 from kcluster.tools.trials.proxies.relay import TcpRelay
 from kcluster.tools.trials.runs.finishing import await_results
 from kcluster.tools.trials.runs.run import QUIET_S, ProgramRun, never

@@ -9,9 +9,9 @@ import itertools
 from collections.abc import Sequence
 from typing import Final
 
-from kcluster.tools.trials.checker.agreed_values import KIND_VALUES_MAX
-from kcluster.tools.trials.checker.options import InputText, Line
-from kcluster.tools.trials.checker.results import ResultRecord
+from kcluster.tools.trials.program_checks.agreed_values import KIND_VALUES_MAX
+from kcluster.tools.trials.program_checks.options import InputText, Line
+from kcluster.tools.trials.program_checks.results import ResultRecord
 
 NAMES_MAX: Final = 1000
 """Further names of fields are data, as in an object with ids as keys."""

@@ -10,10 +10,10 @@ from typing import Final
 
 import msgspec
 
-from kcluster.tools.trials.checker.history import CommitExtent, InputGiven, Reading
-from kcluster.tools.trials.checker.profile import Profile
-from kcluster.tools.trials.checker.scenarios import Trial
 from kcluster.tools.trials.plan import TrialPlan
+from kcluster.tools.trials.program_checks.history import CommitExtent, InputGiven, Reading
+from kcluster.tools.trials.program_checks.profile import Profile
+from kcluster.tools.trials.program_checks.scenarios import Trial
 from kcluster.tools.trials.scenario_steps.context import REFUSE_FOR_S, SHORT_FAILURE_S
 from kcluster.tools.trials.scenario_steps.operations import OUTAGE_S
 from kcluster.tools.trials.scheduling.sweeps import Sweep

@@ -15,21 +15,26 @@ import msgspec
 from msgspec.structs import replace
 
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.checker.check import pace_of
-from kcluster.tools.trials.checker.decision import Obstacle
-from kcluster.tools.trials.checker.fault_points import (
+from kcluster.tools.trials.program_checks.check import pace_of
+from kcluster.tools.trials.program_checks.decision import Obstacle
+from kcluster.tools.trials.program_checks.fault_points import (
     FaultPoint,
     PointFailure,
     PointFault,
     Target,
     TargetKind,
 )
-from kcluster.tools.trials.checker.history import Abandoned, CommitExtent, History, InputGiven
-from kcluster.tools.trials.checker.ledger import build_ledger
-from kcluster.tools.trials.checker.options import Line
-from kcluster.tools.trials.checker.profile import Profile
-from kcluster.tools.trials.checker.results import FindingKind
-from kcluster.tools.trials.checker.scenarios import Trial
+from kcluster.tools.trials.program_checks.history import (
+    Abandoned,
+    CommitExtent,
+    History,
+    InputGiven,
+)
+from kcluster.tools.trials.program_checks.ledger import build_ledger
+from kcluster.tools.trials.program_checks.options import Line
+from kcluster.tools.trials.program_checks.profile import Profile
+from kcluster.tools.trials.program_checks.results import FindingKind
+from kcluster.tools.trials.program_checks.scenarios import Trial
 from kcluster.tools.trials.report import TrialReport
 from kcluster.tools.trials.runs.finishing import finish_run
 from kcluster.tools.trials.runs.run import ProgramRun, open_run

@@ -17,16 +17,16 @@ import msgspec
 
 from kcluster.basics.wording import join_with_and
 from kcluster.cluster.faults import InjectedFault
-from kcluster.tools.trials.checker.fault_points import (
+from kcluster.tools.trials.program_checks.fault_points import (
     COORDINATORS,
     REGISTRY,
     FaultPoint,
     Target,
     TargetKind,
 )
-from kcluster.tools.trials.checker.history import History, InputGiven
-from kcluster.tools.trials.checker.options import Line
-from kcluster.tools.trials.checker.profile import Profile
+from kcluster.tools.trials.program_checks.history import History, InputGiven
+from kcluster.tools.trials.program_checks.options import Line
+from kcluster.tools.trials.program_checks.profile import Profile
 from kcluster.tools.trials.proxies.relay import WATCHED_MAX
 from kcluster.tools.trials.request_shapes import RequestShape, Role, Statement
 from kcluster.tools.trials.runs.reference_runs import finish_reference

@@ -12,12 +12,12 @@ from msgspec.structs import replace
 
 from kcluster.basics.wording import join_with_and
 from kcluster.errors import KclusterError
-from kcluster.tools.trials.checker.fault_points import REGISTRY, Target, TargetKind
-from kcluster.tools.trials.checker.history import CommitExtent
-from kcluster.tools.trials.checker.options import Line
-from kcluster.tools.trials.checker.profile import Profile, early_results
-from kcluster.tools.trials.checker.results import STATE, Results
-from kcluster.tools.trials.checker.scenarios import SCENARIOS, Requirement, Trial
+from kcluster.tools.trials.program_checks.fault_points import REGISTRY, Target, TargetKind
+from kcluster.tools.trials.program_checks.history import CommitExtent
+from kcluster.tools.trials.program_checks.options import Line
+from kcluster.tools.trials.program_checks.profile import Profile, early_results
+from kcluster.tools.trials.program_checks.results import STATE, Results
+from kcluster.tools.trials.program_checks.scenarios import SCENARIOS, Requirement, Trial
 from kcluster.tools.trials.runs.shared_setup import SharedSetup
 
 TOPICS_MAX: Final = 5

@@ -17,10 +17,12 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.checker.check import CheckedRun, check
-from kcluster.tools.trials.checker.decision import Obstacle
-from kcluster.tools.trials.checker.fault_points import PointFailure, TargetKind
-from kcluster.tools.trials.checker.history import (
+from kcluster.tools.trials.printing import report_formats
+from kcluster.tools.trials.printing.progress_log import total_s
+from kcluster.tools.trials.program_checks.check import CheckedRun, check
+from kcluster.tools.trials.program_checks.decision import Obstacle
+from kcluster.tools.trials.program_checks.fault_points import PointFailure, TargetKind
+from kcluster.tools.trials.program_checks.history import (
     STOPPED,
     Abandoned,
     FaultEnded,
@@ -28,20 +30,18 @@ from kcluster.tools.trials.checker.history import (
     Question,
     Stopped,
 )
-from kcluster.tools.trials.checker.ledger import build_ledger
-from kcluster.tools.trials.checker.options import Line
-from kcluster.tools.trials.checker.profile import Profile
-from kcluster.tools.trials.checker.results import FindingKind, Results
-from kcluster.tools.trials.checker.run_comparison import (
+from kcluster.tools.trials.program_checks.ledger import build_ledger
+from kcluster.tools.trials.program_checks.options import Line
+from kcluster.tools.trials.program_checks.profile import Profile
+from kcluster.tools.trials.program_checks.results import FindingKind, Results
+from kcluster.tools.trials.program_checks.run_comparison import (
     RunComparison,
     find_answer,
     find_reference,
     has_references,
     needed_references,
 )
-from kcluster.tools.trials.checker.scenarios import Trial
-from kcluster.tools.trials.printing import report_formats
-from kcluster.tools.trials.printing.progress_log import total_s
+from kcluster.tools.trials.program_checks.scenarios import Trial
 from kcluster.tools.trials.report import TrialReport
 from kcluster.tools.trials.runs.reference_runs import ask_program, run_reference
 from kcluster.tools.trials.runs.run import POLL_S, ProgramExited, RunsCancelled, never, run_title

@@ -12,11 +12,11 @@ import pytest
 from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core.producer import ProducerSettings
 from kcluster.errors import ErrorCode, ProducerFailed, ProducerFenced, TransactionAborted
-from kcluster.tools.chaos.checkers.transactions import ABORTED
 from kcluster.tools.chaos.load import transaction_writer
 from kcluster.tools.chaos.load.record_generator import RecordGenerator
 from kcluster.tools.chaos.load.send_outcomes import OK, UNKNOWN, LoadMetrics, SentRecords
 from kcluster.tools.chaos.load.transaction_writer import TransactionWriter
+from kcluster.tools.chaos.load_checks.transactions import ABORTED
 
 
 class Client:

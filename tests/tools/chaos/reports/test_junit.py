@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from kcluster.cli.reports.verdict import VerdictFormat, exit_code, print_verdict
-from kcluster.tools.chaos.checkers.client_hazards import Hazard
+from kcluster.tools.chaos.load_checks.client_hazards import Hazard
 from kcluster.tools.chaos.reports import junit
 from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport
 from tests.support.chaos.reports import HOSTILE, largest, lost, small

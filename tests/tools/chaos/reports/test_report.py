@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from kcluster.cli.reports.verdict import exit_code
-from kcluster.tools.chaos.checkers.records import CheckResult
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
+from kcluster.tools.chaos.load_checks.records import CheckResult
 from kcluster.tools.chaos.reports.report import LoadReport, LoadSettings, ReplicaReport, make_report
 from kcluster.tools.chaos.reports.wording import verdict_sentence
 
