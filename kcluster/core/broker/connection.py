@@ -70,6 +70,9 @@ class Connection(msgspec.Struct, eq=False):
     origin: RequestOrigin
     bus_id: int
     """Where responses are sent on the bus: a control connection, or another broker."""
+    is_tcp: bool = False
+    """Whether the connection uses TCP and not the bus. It follows from the sign of `number`, and is
+    a field because a property would cost a call for each request."""
     calls: deque[OpenRequest] = msgspec.field(default_factory=deque)
     """The requests whose responses are not sent yet, the oldest first."""
     produce_templates: list[ProduceTemplate] = []
@@ -117,6 +120,7 @@ class Connection(msgspec.Struct, eq=False):
     """For each topic and partition, how often the client has requested the end offset."""
 
     def __post_init__(self) -> None:
+        self.is_tcp = self.number >= 0
         self.user = self.origin.user or ANONYMOUS
 
     def set_client_software(self, software: str, version: str) -> None:

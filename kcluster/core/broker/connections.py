@@ -164,7 +164,7 @@ class Call(msgspec.Struct, eq=False):
         the response to the request log, if there is one."""
         if (request_log := self._connections.request_log) is not None:
             request_log.note_response(self.connection, self.header, response)
-        if self.connection.number >= 0:
+        if self.connection.is_tcp:
             self._connections.outcomes.record_errors(
                 self.header,
                 response,
@@ -240,7 +240,7 @@ class ClientConnections:
         connection = self.by_number.get(number)
         if connection is None:
             connection = self.by_number[number] = Connection(number, origin, number)
-            if self.gate_of is not None and number >= 0:
+            if self.gate_of is not None and connection.is_tcp:
                 connection.gate = self.gate_of(connection)
         return connection
 
@@ -265,13 +265,13 @@ class ClientConnections:
                 self.throttled = monitoring.ThrottleCounters(
                     before.requests + 1, before.total_ms + first.mute_ms
                 )
-            if number >= 0:
+            if connection.is_tcp:
                 # Reply also when there is no response, because the TCP server counts the requests
                 # of a connection that have no response yet.
                 turn.reply(number, parts, first.mute_ms)
             elif parts:
                 turn.send(connection.bus_id, bus.KafkaResponse(), [self._join_frame(parts)])
-        if number < 0 and not connection.held:
+        if not connection.is_tcp and not connection.held:
             self.by_number.pop(number, None)
 
     def close(self, turn: Turn, connection: Connection, cause: str) -> None:
@@ -281,7 +281,7 @@ class ClientConnections:
         connection.close_cause = connection.close_cause or cause
         connection.calls.clear()
         connection.has_one_record = False
-        if connection.number >= 0:
+        if connection.is_tcp:
             turn.closes.append(connection.number)
         elif self.by_number.pop(connection.number, None) is not None:
             turn.send(connection.bus_id, bus.KafkaResponse())  # a response without a frame

@@ -58,7 +58,7 @@ class FirstFetchReporter:
         if not request_partitions:
             return
         connection.has_fetched = True
-        if connection.number < 0:
+        if not connection.is_tcp:
             self._bus_readers.appendleft(connection.number)
         name = allowed[0][0] if len(allowed) == 1 else ""
         partition = -1

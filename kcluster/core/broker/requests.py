@@ -133,7 +133,7 @@ def _refuse(
 ) -> None:
     """Close the connection of a request that cannot be decoded."""
     connections = broker.connections
-    if connection.number >= 0 and isinstance(error, UnsupportedRequestError):
+    if connection.is_tcp and isinstance(error, UnsupportedRequestError):
         connections.outcomes.record_unsupported(error.header, frame, turn)
         if connections.request_log is not None:
             connections.request_log.refuse(error.header, "UNSUPPORTED_VERSION", turn)
@@ -146,7 +146,7 @@ def _record_request(broker: BrokerContext, call: Call, request: Message, turn: T
     api_key = call.header.api_key
     if broker.connections.request_log is not None:
         broker.connections.request_log.begin(call, call.header, request, turn)
-    if connection.number < 0:
+    if not connection.is_tcp:
         return
     if api_key not in connection.served_apis:
         connection.served_apis.add(api_key)
@@ -157,7 +157,7 @@ def _record_request(broker: BrokerContext, call: Call, request: Message, turn: T
 
 def _authorize(broker: BrokerContext, call: Call, request: Message, turn: Turn) -> Message | None:
     """Return the request, or the part of it that ACLs allow. None means that it was refused."""
-    if broker.authorization is None or call.connection.number < 0:
+    if broker.authorization is None or not call.connection.is_tcp:
         return request
     return broker.authorization.authorize(call, request, turn)
 
@@ -168,7 +168,7 @@ def _record_first_fetch(
     connection = call.connection
     if connection.has_fetched:
         return
-    if connection.number >= 0:
+    if connection.is_tcp:
         broker.read_positions.add_reader(connection, turn.now_ms)
     may_read = broker.topic_read_acl(call, turn)
     broker.fetch_events.report_first_fetch(connection, request, may_read, turn)

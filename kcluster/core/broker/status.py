@@ -92,7 +92,7 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
         self, message: monitoring.DescribeConnections, received: MessageReceived, turn: Turn
     ) -> None:
         connections = self._connections.by_number.values()
-        over_tcp = [connection for connection in connections if connection.number >= 0]
+        over_tcp = [connection for connection in connections if connection.is_tcp]
         described = list(map(client_usage.describe_connection, over_tcp[-CONNECTIONS_MAX:]))
         closed = list(self._connections.closed)
         turn.send(received.source, monitoring.Connections(message.request, described, closed))

@@ -77,7 +77,7 @@ def handle(
         response.topics.append(ListOffsetsTopicResponse(name=topic.name, partitions=results))
         for part in results:
             is_end = by_index[part.partition_index].timestamp == LATEST and not part.error_code
-            if is_end and call.connection.number >= 0:
+            if is_end and call.connection.is_tcp:
                 broker.skipped_records.on_end_lookup(
                     client_id=call.connection.client_id or "",
                     tp=TopicPartition(topic.name, part.partition_index),

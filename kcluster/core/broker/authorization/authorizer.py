@@ -150,7 +150,7 @@ class RequestAuthorizer:
     def visible_topic_filter(self, connection: Connection) -> Callable[[str], bool] | None:
         """Return a function that tells whether the client may describe a topic with a given name,
         or None if it may describe all topics."""
-        if connection.number < 0 or self._authorizer.is_super_user(connection.user):
+        if not connection.is_tcp or self._authorizer.is_super_user(connection.user):
             return None
         client = self._client_authorization(connection)
         return functools.partial(client.allows, Operation.DESCRIBE, Resource.TOPIC)
@@ -161,7 +161,7 @@ class RequestAuthorizer:
         """Return a function that tells whether the client has the permission `check` for a topic
         with a given name. It checks the ACLs each time it is called, and reports denials."""
         connection = call.connection
-        if connection.number < 0 or self._authorizer.is_super_user(connection.user):
+        if not connection.is_tcp or self._authorizer.is_super_user(connection.user):
             return lambda _: True
         client = self._client_authorization(connection)
 

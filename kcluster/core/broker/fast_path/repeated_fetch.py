@@ -129,7 +129,7 @@ def remember_template(
     connection = call.connection
     version = call.header.api_version
     if (
-        connection.number < 0
+        not connection.is_tcp
         or len(connection.fetch_templates) >= TEMPLATES_MAX
         or version < FIRST_VERSION
         or len(frame) > FRAME_BYTES_MAX

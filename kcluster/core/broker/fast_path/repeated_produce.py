@@ -140,7 +140,7 @@ def remember_template(call: Call, frame: memoryview, request: ProduceRequest) ->
     is_waiting_for_commit = call.parts is None
     if (
         not is_waiting_for_commit
-        or connection.number < 0
+        or not connection.is_tcp
         or len(connection.produce_templates) >= TEMPLATES_MAX
         or version < FIRST_VERSION
         or request.acks != produce.ALL

@@ -38,6 +38,8 @@ class MemberShareSession(LockHolder):
         self.group_id = group_id
         self.connection = 0
         """The number of the connection that opened the session."""
+        self.is_tcp = True
+        """Whether that connection uses TCP and not the bus."""
         self.epoch = OPENS
         """The epoch of the last request."""
         self.partitions: dict[TopicIdPartition, SharePartition | None] = {}

@@ -154,6 +154,7 @@ class SharePartitions:
             session = session or self._new_session(group_id, member_id, connection)
             session.epoch = OPENS
             session.connection = connection.number
+            session.is_tcp = connection.is_tcp
             session.replace_fetch(None)
             self.remove_partitions(session, list(session.partitions))
         elif session is None:
@@ -175,7 +176,7 @@ class SharePartitions:
     def _reset_idle_timer(self, session: MemberShareSession, turn: Turn) -> None:
         if session.idle_timer is not None:
             self.context.locks.remove(session.idle_timer)
-        if session.connection < 0:
+        if not session.is_tcp:
             session.idle_timer = DelayedCall(
                 lambda later_turn: self.close_session(session, later_turn)
             )
