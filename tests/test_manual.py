@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import ast
 import re
 from pathlib import Path
 
 import pytest
 
 from tests.support.pages import DOCS, ROOT
-from tests.test_tidy import tracked
+from tests.test_tidy import sources, tracked
 
 NAMES = sorted(page.relative_to(DOCS).as_posix() for page in DOCS.rglob("*.md"))
 
@@ -51,6 +52,29 @@ def test_each_page_that_a_file_names_exists() -> None:
 )
 def test_the_name_of_a_page_is_found(text: str) -> None:
     assert pages_named_in(text) == {"docs/a/b-c.md"}
+
+
+def test_each_message_and_help_text_says_where_the_page_that_it_names_is() -> None:
+    """An installed kcluster has no directory docs. Any string can reach a user as a message or as
+    help, except for the docstrings of modules, which are for readers of the source."""
+    citations = []
+    for path in sources():
+        source = path.read_text("utf-8")
+        if not pages_named_in(source):
+            continue
+        module = ast.parse(source)
+        docstring = ast.get_docstring(module, clean=False)
+        for node in ast.walk(module):
+            if isinstance(node, ast.Constant) and node.value != docstring:
+                text = " ".join(str(node.value).split())
+                citations += [(path, page, text) for page in pages_named_in(text)]
+    assert len(citations) > 10
+    unexplained = [
+        f"{path.relative_to(ROOT)}: {page}"
+        for path, page, text in citations
+        if f"{page} in kcluster's repository" not in text
+    ]
+    assert unexplained == []
 
 
 def test_the_navigation_of_the_site_names_each_page_once() -> None:

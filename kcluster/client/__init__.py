@@ -14,7 +14,7 @@ name.
         admin.create_topic("orders", num_partitions=6)
 
 AsyncProducer, AsyncConsumer and AsyncAdmin have the same methods, as coroutines. The guide is
-docs/guides/python-client.md. The files:
+docs/guides/python-client.md in kcluster's repository. The files:
 
     producer, consumer, admin, asynchronous   the public classes
     share_consumer, async_share_consumer      the public classes for members of share groups

@@ -33,7 +33,8 @@ class Consumer(ConsumerMethods, OldConsumerAliases):
     of that consumer group and reads the partitions that the group assigns. Without `topics`, call
     `assign` to choose partitions.
 
-    docs/reference/clients.md compares the defaults with Java's. These things differ, too:
+    docs/reference/clients.md in kcluster's repository compares the defaults with Java's. These
+    things differ, too:
 
     - Partitions that are added to a topic are read from their start, so that no record is skipped.
       The leader of a group notices them within 10 s.

@@ -63,7 +63,8 @@ class Producer(ProducerMethods):
     fail at once, with CLUSTER_AUTHORIZATION_FAILED. When an `on_delivery` callback is interrupted,
     the callbacks of other records are still called.
 
-    docs/reference/clients.md compares the defaults with Java's. These things differ, too:
+    docs/reference/clients.md in kcluster's repository compares the defaults with Java's. These
+    things differ, too:
 
     - With a full buffer, `send` waits until a record is acknowledged or has failed.
     - `request_bytes` does not limit a single record; `max.message.bytes` of the topic does.

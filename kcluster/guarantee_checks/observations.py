@@ -15,7 +15,7 @@ from kcluster.wire.records.markers import Marker
 
 class InvariantViolated(AssertionError):
     """Raised when a check fails. `rule` is the id of an invariant or a replication rule in
-    docs/internals/invariants.md, or the name of an anomaly."""
+    docs/internals/invariants.md in kcluster's repository, or the name of an anomaly."""
 
     def __init__(self, rule: str, name: str, detail: str) -> None:
         super().__init__(f"{rule} ({name}): {detail}")

@@ -95,7 +95,7 @@ def corrupt_random_file(cluster: SimCluster, id: int, random: Random) -> None:
 
 def _is_damage_undetectable(disk: SimDisk, path: str, *, is_missing: bool) -> bool:
     """Whether a broker cannot detect the damage (see "What is not promised" in
-    docs/reference/guarantees.md).
+    docs/reference/guarantees.md in kcluster's repository).
 
     Either the last segment is cut short, as after a kill during the last write, and the checkpoints
     do not cover the missing part. Or the file that marks the log as damaged was deleted."""

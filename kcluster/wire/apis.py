@@ -46,7 +46,8 @@ class Api(msgspec.Struct, frozen=True):
     flexible_from: int
     """The lowest version with compact lengths and tagged fields (KIP-482)."""
     note: str
-    """What a user should know, for the table in docs/reference/kafka-apis.md; usually empty."""
+    """What a user should know, for the table in docs/reference/kafka-apis.md in kcluster's
+    repository; usually empty."""
 
     def supports_version(self, version: int) -> bool:
         return self.versions.low <= version <= self.versions.high

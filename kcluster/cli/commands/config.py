@@ -54,7 +54,7 @@ Both files look like this:
     partitions = 6
 
 In kcluster.toml, tables such as [brokers] and [topics.orders] also describe the cluster; see
-docs/guides/project.md.
+docs/guides/project.md in kcluster's repository.
 """,
     no_args_is_help=True,
 )

@@ -110,8 +110,8 @@ def sim(
 
     A simulated cluster writes and reads records while processes, disks and the network fail. Then
     all faults end, and the cluster has to recover. Most invariants of docs/internals/invariants.md
-    are checked after every step. A seed decides everything that happens, so each run can be
-    repeated. The exit code is 11 if a check fails.
+    in kcluster's repository are checked after every step. A seed decides everything that happens,
+    so each run can be repeated. The exit code is 11 if a check fails.
 
     \b
     kcluster sim --seeds 1000                  # many simulations

@@ -178,7 +178,7 @@ def test_app(
     The program runs twice without faults, which shows its results. Then it runs once for each
     trial, on a new cluster. A trial triggers one failure of the program, the brokers or a
     dependency at the worst moment. The program finds the cluster in KAFKA_BOOTSTRAP_SERVERS, and
-    needs no change. See docs/guides/test-app.md.
+    needs no change. See docs/guides/test-app.md in kcluster's repository.
 
     The exit code is 11 if the expectation is broken, and 10 if there is no verdict. A lost record
     breaks at-least-once. Duplicates, wrong totals and processed records of aborted transactions

@@ -125,7 +125,7 @@ def up(
         "--attached",
         "For tests: choose a free name and free ports, print one line of JSON, run the commands on"
         " standard input, and exit at its end. Implies --ephemeral; see"
-        " docs/reference/attached.md.",
+        " docs/reference/attached.md in kcluster's repository.",
     ),
     transport: str | None = option(
         "--transport ipc|tcp",
@@ -154,8 +154,8 @@ def up(
     foreground, and Ctrl-C stops the cluster. A cluster that was started before keeps its data and
     its options, except that any -X replaces all earlier ones; only those stay without which
     records could be deleted. It gets the topics, users and so on of kcluster.toml; see
-    docs/guides/project.md. If the cluster is already running, the command names the brokers that
-    are down, and starts them if none runs.
+    docs/guides/project.md in kcluster's repository. If the cluster is already running, the command
+    names the brokers that are down, and starts them if none runs.
 
     --dry-run does not try the ports, and does not ask the registry whether a changed schema is
     compatible. It exits with the code that the other checks give.
@@ -166,9 +166,9 @@ def up(
     kcluster up --topic orders:6:3 -X log.retention.ms=60000
     kcluster up --brokers 6 --racks a,b,c
     kcluster up --like-kafka 3.9    # fails as slowly as production does
-    kcluster up --containers        # for clients in containers; see docs/guides/connecting.md
+    kcluster up --containers        # see docs/guides/connecting.md in kcluster's repository
     kcluster up --tls --auth scram --acls
-    kcluster up --schema-registry   # see docs/guides/schemas.md
+    kcluster up --schema-registry   # see docs/guides/schemas.md in kcluster's repository
     """
     typed = {name for name in context.params if value_source(context, name) == TYPED}
     if attached:

@@ -76,7 +76,7 @@ LikeKafka = Annotated[
     shared_option(
         "--like-kafka VERSION",
         "Give a new cluster the APIs, defaults and slow failover of this release of Apache Kafka,"
-        " such as 3.9; see docs/guides/like-kafka.md.",
+        " such as 3.9; see docs/guides/like-kafka.md in kcluster's repository.",
     ),
 ]
 
@@ -104,7 +104,7 @@ Tls = Annotated[
     shared_option(
         "--tls/--no-tls",
         "Clients connect with TLS. The cluster makes a certificate. For mTLS, see"
-        " docs/guides/security.md.",
+        " docs/guides/security.md in kcluster's repository.",
         show_default=False,
     ),
 ]

@@ -39,7 +39,7 @@ WILDCARDS = ("", "0.0.0.0", "[::]")
 SECURE = re.compile(r"SSL|SASL")
 USE_SECURITY = (
     "Remove it, and use KCLUSTER_UP_TLS or the users and ACLs of kcluster.toml;"
-    " see docs/guides/security.md."
+    " see docs/guides/security.md in kcluster's repository."
 )
 
 

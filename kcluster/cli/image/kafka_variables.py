@@ -266,7 +266,7 @@ def _topic_options(given: Variables) -> list[str]:
             raise InvalidInput(
                 f"{variable.name} has {text!r}, which is not NAME:PARTITIONS:REPLICAS",
                 "Describe a topic with a cleanup policy in kcluster.toml;"
-                " see docs/guides/project.md.",
+                " see docs/guides/project.md in kcluster's repository.",
             ) from None
         words = [name]
         if partitions > 0:

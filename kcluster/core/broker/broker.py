@@ -110,9 +110,9 @@ class BrokerCore:
         follows_silent_end: bool = False,
     ) -> None:
         """Build the parts of the broker. `restart` says how the previous incarnation ended:
-        "clean", "crash" or "lossy" (see `docs/reference/guarantees.md`). `stopwatch` returns
-        nanoseconds; it measures large requests, and the requests of clients with a quota. For
-        `follows_silent_end`, see `Register`."""
+        "clean", "crash" or "lossy" (see docs/reference/guarantees.md in kcluster's repository).
+        `stopwatch` returns nanoseconds; it measures large requests, and the requests of clients
+        with a quota. For `follows_silent_end`, see `Register`."""
         state = self.state = BrokerState(broker_id, incarnation, settings, files)
         self._restart = RestartKind(restart)
         self._random = random

@@ -430,7 +430,8 @@ def _notes_after_start(workdir: Workdir) -> list[str]:
     cluster = workdir.cluster
     notes = [f"schema registry: {cluster.registry_url}"] if cluster.registry_url else []
     if cluster.like_kafka:
-        notes.append(f"like Kafka {cluster.like_kafka}: see docs/guides/like-kafka.md")
+        guide = "docs/guides/like-kafka.md in kcluster's repository"
+        notes.append(f"like Kafka {cluster.like_kafka}: see {guide}")
     if cluster.security.text:
         notes.append(f"security: {cluster.security.text}; for clients: kcluster env --help")
     notes += describe_remote_access(cluster)

@@ -58,7 +58,8 @@ class Mutant:
     description: str
     """What goes wrong, in a sentence."""
     breaks: str
-    """Ids of invariants and rules in docs/internals/invariants.md, and names of anomalies."""
+    """Ids of invariants and rules in docs/internals/invariants.md in kcluster's repository, and
+    names of anomalies."""
     bugs: tuple[str, ...]
     """The bug reports of Kafka or other systems; empty for a bug that has no such report."""
     patches: tuple[Patch, ...]
