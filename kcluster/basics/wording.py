@@ -66,6 +66,11 @@ def deleted_unread_text(count: int) -> str:
     return f"{pluralize(count, 'record')} {were} deleted before {they} {were} read"
 
 
+def state_phrase(state: str) -> str:
+    """Put the state of a process into the words that follow its name: "is paused", "was killed"."""
+    return {"killed": "was killed", "failed": "has failed"}.get(state, f"is {state}")
+
+
 def format_duration(ms: int) -> str:
     """Format a duration as commands accept it: 7d, 1d12h, 1m30s, 0s."""
     parts = []

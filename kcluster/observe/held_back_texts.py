@@ -35,7 +35,7 @@ def held_back_text(held_back: HeldBack, where: str, now_ms: int) -> str:
     if held_back.transactional_id is None:
         age = f"at least {age}"
         owner = f"a transaction of producer {held_back.producer_id}"
-    return f"the last stable offset of {where} has stood still for {age}, because of {owner}"
+    return f"the last stable offset of {where} has been stalled for {age}, because of {owner}"
 
 
 def describe_command_hint(held_back: HeldBack, partition: str) -> str:

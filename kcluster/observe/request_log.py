@@ -12,7 +12,7 @@ from typing import Final
 from kcluster.basics import clock
 from kcluster.basics.command_hints import shell_quote
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.basics.wording import pluralize, printable
+from kcluster.basics.wording import pluralize, printable, state_phrase
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.wire.bus.monitoring import LoggedRequest, ReadRequestLog, RequestLines, RequestOutcome
 from kcluster.wire.bus.servers import ProcessState
@@ -51,7 +51,7 @@ def follow_requests(
             is_running = broker.state == "running"
             response = _read_lines(bus, broker, last) if is_running else None
             if response is None:
-                why = "does not respond" if is_running else f"is {broker.state}"
+                why = "does not respond" if is_running else state_phrase(broker.state)
                 obstacles.append(f"broker {broker.id} {why}, so its latest requests have no lines")
                 continue
             last_responses[broker.id, broker.incarnation] = response

@@ -67,7 +67,7 @@ KEYS = (
         action="next_step",
         shown="h",
         brief="next step",
-        text="take the next step that mends the cluster; the header names it",
+        text="take the next step that fixes the cluster; the header names it",
         breaks=True,
         only="local",
     ),

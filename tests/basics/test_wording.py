@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.basics.wording import duration_text, pluralize, short_duration
+from kcluster.basics.wording import duration_text, pluralize, short_duration, state_phrase
 
 
 @pytest.mark.parametrize(
@@ -26,3 +26,8 @@ def test_a_short_duration_has_only_its_largest_unit() -> None:
 def test_a_precise_duration_is_in_milliseconds_below_a_minute() -> None:
     texts = [duration_text(ms, is_precise=True) for ms in (0.42, 10, 59_999, 60_000)]
     assert texts == ["0.4 ms", "10 ms", "59,999 ms", "1 min"]
+
+
+def test_each_state_of_a_process_gets_its_own_verb() -> None:
+    phrases = [state_phrase(state) for state in ("paused", "killed", "failed")]
+    assert phrases == ["is paused", "was killed", "has failed"]

@@ -141,7 +141,7 @@ def test_up_names_the_brokers_that_are_down_and_starts_them_if_none_runs():
     with Cluster.attach(NAME) as cluster:
         cluster.kill(2)
         done = run(up)
-        assert (done.returncode, done.stderr) == (0, "warning: broker 2 is killed\n")
+        assert (done.returncode, done.stderr) == (0, "warning: broker 2 was killed\n")
         assert sorted(cluster._connection.running_ids()) == [COORDINATOR, 1]
         cluster.pause(1)
         cluster.kill(controller=True)

@@ -142,7 +142,7 @@ def test_no_broker_is_started_for_a_coordinator_that_cannot_start() -> None:
     snapshot = cluster({2: KILLED}, {"state": "failed", "start_failure": "its log is damaged"})
     assert steps(snapshot) == []
     assert "its log is damaged" in texts.explain_problems(snapshot)[0]
-    assert advice(snapshot).startswith("no command mends")
+    assert advice(snapshot).startswith("no command fixes")
 
 
 def test_a_start_that_a_fault_has_failed_is_tried_again_after_the_fault() -> None:
@@ -215,7 +215,7 @@ def test_new_idempotent_producers_need_the_coordinator() -> None:
 
 
 SLOW_CLIENTS = ActiveFault(1, "clients", "2", "delays all responses by 200 ms", since_ms=0)
-STALL = "the high watermark of t-0 stands still"
+STALL = "the high watermark of t-0 is stalled"
 
 
 def stalled(*, fault_ended_ms=0, **changes) -> ClusterSnapshot:
@@ -227,7 +227,8 @@ def stalled(*, fault_ended_ms=0, **changes) -> ClusterSnapshot:
 @pytest.mark.parametrize("changes", [{}, {"faults": [SLOW_CLIENTS]}, {"fault_ended_ms": 40_000}])
 def test_a_stall_that_nothing_explains_degrades_the_cluster(changes) -> None:
     snapshot = stalled(**changes)
-    assert (snapshot.health, snapshot.problems) == ("degraded", [STALL])
+    assert snapshot.health == "degraded"
+    assert snapshot.problems == ["the high watermark of t-0 stands still"]
     assert next(describe_availability(snapshot)).startswith("writes with acks=all wait: t-0")
     assert "needs no command" not in advice(snapshot)
 

@@ -68,7 +68,7 @@ def test_a_transaction_is_named_once_for_all_of_its_partitions() -> None:
     assert [partition.last_stable_offset for partition in cluster_snapshot.partitions] == [5, 9, 5]
     [text] = held_back_texts(cluster_snapshot)
     assert text == (
-        "the last stable offset of 2 partitions has stood still for 12 s, because of transactional"
+        "the last stable offset of 2 partitions has been stalled for 12 s, because of transactional"
         " id billing: kcluster transaction describe billing"
     )
     assert cluster_snapshot.is_healthy, "a transaction that is open is no problem of the cluster"

@@ -88,7 +88,11 @@ def test_three_faults_are_named_once_and_the_next_step_follows(
     assert "2 problems  1 fault: link 1-3" in tui.lines(*size)[1]
     tui.press("exclamation_mark")
     words = tui.words(*size)
-    for text in ("the coordinator is killed", "broker 2 is killed", "link 1-3: drops all messages"):
+    for text in (
+        "the coordinator was killed",
+        "broker 2 was killed",
+        "link 1-3: drops all messages",
+    ):
         assert words.count(text) == 1
     assert "next: press h to end fault 1; then start the coordinator, broker 2" in words
     tui.press("h")

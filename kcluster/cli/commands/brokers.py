@@ -8,6 +8,7 @@ import typer
 
 from kcluster.basics.addresses import format_address
 from kcluster.basics.process_ids import COORDINATOR
+from kcluster.basics.wording import state_phrase
 from kcluster.cli.framework import output
 from kcluster.cli.framework.broker_selectors import (
     SELECTORS,
@@ -101,7 +102,9 @@ def _note_obstacles(description: c.Description, ids: list[int]) -> None:
         return
     for info in needed:
         if info.state.id not in ids and info.state.state != "running":
-            output.note(f"the coordinator is {info.state.state}; a broker waits until it runs")
+            output.note(
+                f"the coordinator {state_phrase(info.state.state)}; a broker waits until it runs"
+            )
     for number in sorted({number for info in needed for number in info.disabling_faults}):
         output.note(f"the start may have to wait for the end of fault {number}")
 

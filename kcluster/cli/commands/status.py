@@ -91,7 +91,7 @@ def status(
     """Show brokers, partitions, segments, sizes and lag.
 
     The exit code is 10 when the cluster has a problem. The command then says what is wrong, which
-    requests fail, and the commands that mend it. With --bootstrap, it shows what any Kafka cluster
+    requests fail, and the commands that fix it. With --bootstrap, it shows what any Kafka cluster
     tells a client.
 
     A broker of that cluster is `running`, `no response` (the cluster lists it, but this client

@@ -82,11 +82,9 @@ def test_app(
         "--postgres NAME[:PORT]",
         "Variable with the address of a PostgreSQL database, in a form that --dependency takes."
         " Each run gets a copy of the database, whose tables are results, and the trials make it"
-        " fail through a proxy. An address in a file or in the code still leads to the real"
-        " database. A session of the program there ends the test without a verdict, perhaps after"
-        " its first writes. Short sessions, other roles, Unix sockets and ports behind Docker get"
-        " through; the report then names the real tables that anybody has written to, and the exit"
-        " code stays. The database must have no session at the start, and at"
+        " fail through a proxy. Warning: if the program takes the address from a file or from its"
+        " code, it writes to your real database. kcluster does not always detect that, so the test"
+        " can still pass. The database must have no session at the start, and at"
         " most 256 MiB. The user must own it and have CREATEDB. What the address leaves out comes"
         " from PGDATABASE, PGUSER, PGPASSWORD and ~/.pgpass. For a server on another machine, add"
         " its host, as in DATABASE_URL@db.example.com. Can be repeated.",
@@ -146,8 +144,8 @@ def test_app(
     ),
     refuse_for: str | None = option(
         "--refuse-for TIME",
-        "Longest time for which the trial refuse lets a write fail. By default 40s, and one request"
-        " to each target fails on until the program has made 20 attempts, for at most 3m.",
+        "Longest time for which the trial refuse lets a write fail. The default is 40s, except that"
+        " one request to each target keeps failing for 20 attempts, or at most 3m.",
     ),
     jobs: int | None = option(
         "-j, --jobs N",

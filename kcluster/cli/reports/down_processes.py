@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kcluster.basics.wording import state_phrase
 from kcluster.cli.framework import output
 from kcluster.cli.reports.recovery import show_log_recovery
 from kcluster.supervisor_client.control import ControlClient
@@ -16,7 +17,9 @@ def warn_of_down_processes(control: ControlClient) -> list[int]:
     down = [process for process in processes if process.state != "running"]
     if not down:
         return []
-    states = ", ".join(f"{process_names([process.id])} is {process.state}" for process in down)
+    states = ", ".join(
+        f"{process_names([process.id])} {state_phrase(process.state)}" for process in down
+    )
     output.warning(states)
     if any(process.id >= 0 and process.state == "running" for process in processes):
         output.note("to bring everything back: kcluster repair")

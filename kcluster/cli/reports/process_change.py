@@ -133,4 +133,4 @@ def _describe_state(
         state = "paused" if is_paused else "down"
         yield f"{process_names(away)} will stay {state} until you run: {format_steps(own_steps)}"
     if (all_steps := way_back(problems)) not in ([], own_steps):
-        yield f"to mend the whole cluster: {format_steps(all_steps)}"
+        yield f"to fix the whole cluster: {format_steps(all_steps)}"

@@ -364,7 +364,7 @@ SCRIPT: Final = Script(
         Option(
             "--message-send-max-retries COUNT",
             "How often a batch is sent again while too few replicas are in sync; 3 by default."
-            " After other passing errors, it is sent again until delivery.timeout.ms is over.",
+            " After other retriable errors, it is sent again until delivery.timeout.ms is over.",
         ),
         Option("--retry-backoff-ms MS", "The pause before a batch is sent again; 100 by default."),
         Option(

@@ -96,5 +96,5 @@ def _find_effect(
     if failed.intersection(partition.isr):
         return Effect("writes with acks=all wait", "whose ISR has a log that has failed")
     if partition.stalled_by:
-        return Effect("writes with acks=all wait", "whose high watermark stands still")
+        return Effect("writes with acks=all wait", "whose high watermark is stalled")
     return None

@@ -11,7 +11,7 @@ import msgspec
 from kcluster.basics.addresses import format_address
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.basics.wording import broker_names, join_with_and, pluralize, printable
+from kcluster.basics.wording import broker_names, join_with_and, pluralize, printable, state_phrase
 from kcluster.observe.diagnosis.availability import partition_names
 from kcluster.observe.diagnosis.steps import Action, Step, merge_steps
 from kcluster.observe.resource_shortages import shortage_texts
@@ -66,6 +66,16 @@ class Problem(msgspec.Struct, frozen=True):
     """The partitions that need an unclean election if the user cannot remove that cause."""
 
 
+def in_released_words(text: str) -> str:
+    """Return a problem's text as `snapshot.problems` and exceptions have it. Programs compare these
+    texts, so they keep the words of earlier releases."""
+    summary, colon, details = text.partition(":")
+    summary = summary.replace(" was killed", " is killed")
+    summary = summary.replace(" has failed", " is failed")
+    summary = summary.replace(" is stalled", " stands still")
+    return summary + colon + details
+
+
 def diagnose(snapshot: ClusterSnapshot) -> list[Problem]:
     """Return the problems of the cluster, the worst first. `snapshot.problems` and
     `snapshot.health` are not read, because `with_health` takes them from here."""
@@ -106,7 +116,7 @@ def with_health(snapshot: ClusterSnapshot) -> ClusterSnapshot:
         health = "degraded"
     else:
         health = "ok"
-    texts = [problem.text for problem in problems]
+    texts = [in_released_words(problem.text) for problem in problems]
     return msgspec.structs.replace(snapshot, health=health, problems=texts)
 
 
@@ -220,17 +230,18 @@ class _Diagnosis:
             )
 
     def _describe_condition(self, id: int) -> str:
-        """Return what is wrong with a process, such as "is killed", or "" if nothing is."""
+        """Return what is wrong with a process, such as "was killed", or "" if nothing is."""
         state = self._processes[id].state
         broker = self._brokers.get(id)
+        phrase = state_phrase(state)
         if broker is None:
-            return "" if state == "running" else f"is {state}"
+            return "" if state == "running" else phrase
         if state != "running":
             if broker.session_left_ms:
-                return f"is {state}: the coordinator has not noticed its silent exit yet"
+                return f"{phrase}: the coordinator has not noticed its silent exit yet"
             if broker.recovered_percent is not None:
-                return f"is {state}: {broker.recovered_percent} % of its logs are recovered"
-            return f"is {state}"
+                return f"{phrase}: {broker.recovered_percent} % of its logs are recovered"
+            return phrase
         if not self._has_metadata:
             return ""
         if broker.is_fenced is not False:
@@ -262,7 +273,7 @@ class _Diagnosis:
         assert self._snapshot.external is not None
         for broker in self._snapshot.brokers:
             if broker.state != "running":
-                text = f"broker {broker.id} is {broker.state}"
+                text = f"broker {broker.id} {state_phrase(broker.state)}"
                 yield Problem(Kind.PROCESS, text, process_id=broker.id)
         for id, reason in sorted(self._snapshot.external.silent.items()):
             address = format_address(self._brokers[id].host, self._brokers[id].port)
@@ -355,7 +366,7 @@ class _Diagnosis:
         )
         yield Problem(
             kind=Kind.EXPLAINED_STALL if is_explained else Kind.STALL,
-            text=f"the high watermark of {partition_names(stalled)} stands still",
+            text=f"the high watermark of {partition_names(stalled)} is stalled",
             waits_for=broker_names({id for partition in stalled for id in partition.stalled_by}),
             needs_user=not is_explained,
         )

@@ -17,6 +17,7 @@ from kcluster.observe.diagnosis.availability import (
 from kcluster.observe.diagnosis.problems import (
     Problem,
     diagnose,
+    in_released_words,
     steps_for_processes,
     way_back,
 )
@@ -68,7 +69,7 @@ def describe_way_back(problems: Sequence[Problem]) -> Iterator[str]:
     if any(step.action is Action.ABORT for step in steps):
         yield ABORT_WARNING
     if any(problem.needs_user for problem in problems):
-        yield "no command mends all of this: remove the cause, and then run kcluster repair"
+        yield "no command fixes all of this: remove the cause, and then run kcluster repair"
     elif problems and not steps:
         yield "the cluster is recovering, and needs no command"
     if names := [str(tp) for problem in problems for tp in problem.last_resort]:
@@ -99,7 +100,8 @@ def format_way_back_of(id: int, snapshot: ClusterSnapshot) -> str:
 def explain_problems(snapshot: ClusterSnapshot) -> tuple[str, str]:
     """Return the reason and the hint for an error, such as a timeout, in this cluster."""
     problems = diagnose(snapshot)
-    why = "; ".join(map(describe_problem, problems)) or "the cluster reports no problem"
+    texts = [in_released_words(describe_problem(problem)) for problem in problems]
+    why = "; ".join(texts) or "the cluster reports no problem"
     options = f" -c {snapshot.name}" if snapshot.external is None else ""
     return why, format_steps(way_back(problems), options) or f"kcluster status{options}"
 

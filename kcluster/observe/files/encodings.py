@@ -111,7 +111,7 @@ def compression_error(content: bytes, command: str = "") -> UsageError | None:
     for name, (start, unpack) in COMPRESSED_FORMATS.items():
         if re.match(start, content, re.DOTALL):
             hint = f"{unpack} FILE | {command}" if command else f"{unpack} FILE > records.jsonl"
-            why = "its bytes are no lines of records"
+            why = "it has to be unpacked before its lines can be read"
             return InvalidInput(f"the input is packed with {name}", why, hint)
     return None
 

@@ -112,7 +112,7 @@ class TargetTopics:
                 " records"
             )
         elif 0 < before < count:
-            plan.notes.append(f"the target gets {count:,} partitions in place of {before:,}")
+            plan.notes.append(f"the target gets {count:,} partitions instead of {before:,}")
         try:
             defaults = self._default_configs if target_topic else self._plan_replicas(plan, topic)
         except ApiError as error:
@@ -132,11 +132,11 @@ class TargetTopics:
             replicas = pluralize(plan.replicas, "replica")
             brokers = pluralize(self._brokers, "broker")
             plan.notes.append(
-                f"{replicas} in place of {replication_factor}, since the target has {brokers}"
+                f"{replicas} instead of {replication_factor}, since the target has {brokers}"
             )
         elif plan.replicas == 1 < self._brokers and not self._request.replicas:
             more = min(3, self._brokers)
-            plan.notes.append(f"only 1 replica, as in the source; --replicas {more} gives more")
+            plan.notes.append(f"only 1 replica, as in the source; use --replicas {more} for more")
         try:
             return self._validate_creation(plan, {}).configs or {}
         except ApiError as error:

@@ -123,7 +123,7 @@ def test_the_leader_of_a_partition_is_killed_by_name(cluster: LiveCluster, topic
     assert cluster.leader(topic) != victim
     status_result = kcluster("status", "-c", "live")
     assert status_result.returncode == 10
-    assert f"broker {victim} is killed" in status_result.stdout
+    assert f"broker {victim} was killed" in status_result.stdout
     ok("start-broker", str(victim), "-c", "live")
     ok("status", "-c", "live", "--wait-healthy")
 

@@ -87,7 +87,7 @@ def test_a_start_with_a_timeout_waits_for_the_coordinator(
 ) -> None:
     def start() -> None:
         if front_end == "command":
-            assert "the coordinator is killed" in notes_of("start-broker", 2, "--timeout", "1m")
+            assert "the coordinator was killed" in notes_of("start-broker", 2, "--timeout", "1m")
         else:
             with Cluster.attach("live") as attached:
                 assert attached.start(2, timeout=60) == [2]

@@ -166,10 +166,10 @@ def test_the_reader_is_told_once_why_a_broker_has_no_lines(
         cluster.pause(1)
         wait_for_note(tmp_path, "broker 1 is paused")
         cluster.kill(1)
-        wait_for_note(tmp_path, "broker 1 is killed")
+        wait_for_note(tmp_path, "broker 1 was killed")
         assert kcluster("down", "-c", cluster.name).returncode == 0
         wait_for_note(tmp_path, f"there is no cluster {cluster.name}")
-    assert (tmp_path / "notes").read_text().count("broker 1 is killed") == 1
+    assert (tmp_path / "notes").read_text().count("broker 1 was killed") == 1
 
 
 def test_why_shows_the_follower_that_acknowledges_nothing(live_home: object) -> None:

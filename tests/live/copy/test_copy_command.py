@@ -184,7 +184,7 @@ def test_a_smaller_target_gets_records_groups_rights_and_at_last_the_settings(
 
     output = json.loads(ok("copy", *SIDES, name, "--acls", "-o", "json"))
 
-    assert "1 replica in place of 2" in output["plan"]["topics"][0]["notes"][0]
+    assert "1 replica instead of 2" in output["plan"]["topics"][0]["notes"][0]
     assert "bob" in output["plan"]["users_to_create"]
     assert records(LAPTOP, name) == records(PROD, name)
     assert laptop.committed("billing") == {tp: 1}

@@ -153,7 +153,7 @@ def test_likely_mistakes_are_refused_also_with_no_strict(source: Source) -> None
 @pytest.mark.parametrize(
     ("rules", "table", "why"),
     [
-        ('value.phone = "digits"', "", "names no field"),
+        ('value.phone = "digits"', "", "matches no field"),
         (EMAIL, "payments", "it has no rule"),
     ],
 )

@@ -31,12 +31,12 @@ def test_a_producer_that_hangs_under_a_fault_shows_as_a_stall_with_exit_code_0()
         run(cluster, "fault link 1-2")
         producer = Producer({"bootstrap.servers": cluster.bootstrap})
         producer.produce("orders", b"x")
-        stall = f"the high watermark of orders-0 stands still, waiting for broker {follower}"
+        stall = f"the high watermark of orders-0 is stalled, waiting for broker {follower}"
         wait_until(lambda: producer.flush(0.5) and stall in run(cluster, "status"))
         run(cluster, "heal")
         assert read_status(cluster).is_ok
         assert producer.flush(30) == 0
-        assert "stands still" not in run(cluster, "status")
+        assert "is stalled" not in run(cluster, "status")
 
 
 def test_the_throttle_of_a_finished_reassignment_gets_a_step_that_works() -> None:

@@ -93,7 +93,7 @@ def test_the_printed_steps_free_the_consumers(terminal: Callable[..., Terminal])
         external = kcluster("status", "-b", config["bootstrap.servers"])
         assert external.returncode == 0
         assert re.search(
-            r"has stood still for at least \d\d? s, because of a transaction", external.stdout
+            r"has been stalled for at least \d\d? s, because of a transaction", external.stdout
         )
         described = cluster.run("transaction", "describe", "three-0", "-c", cluster.name)
         assert "stays at 0, because of a hanging transaction" in described.stdout

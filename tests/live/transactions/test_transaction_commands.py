@@ -54,7 +54,7 @@ def test_an_open_transaction_is_explained_and_aborted(cluster: LiveCluster) -> N
         return [line for line in held_back_texts(status) if topic in line]
 
     [text] = named(cluster.wait(lambda status: bool(named(status)), "the status names it"))
-    assert "the last stable offset of 2 partitions has stood still" in text
+    assert "the last stable offset of 2 partitions has been stalled" in text
 
     consumer = subprocess.Popen(
         [*program(), "consume", topic, "-c", "live", "--from", "start", "--isolation-level",

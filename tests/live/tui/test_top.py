@@ -211,7 +211,7 @@ def test_the_steps_in_the_header_mend_three_faults_at_once(cluster: LiveCluster)
 
     async def story(screen: Screen) -> None:
         await screen.press("!")
-        await screen.until_seen("broker 2 is killed", "broker 3 is paused", "link 1-3")
+        await screen.until_seen("broker 2 was killed", "broker 3 is paused", "link 1-3")
         for step in ("resume broker 3", "end fault", "start the coordinator, broker 2"):
             await screen.until_seen(f"press h to {step}")
             await screen.press("h")

@@ -45,8 +45,8 @@ class Status:
 
     @property
     def step_after_user(self) -> str | None:
-        """The command to run when the user has removed a cause that no command mends."""
-        return next(iter(self._lines("no command mends all of this: .* then run (.*)")), None)
+        """The command to run when the user has removed a cause that no command fixes."""
+        return next(iter(self._lines("no command fixes all of this: .* then run (.*)")), None)
 
     @property
     def serves_new_idempotent_producers(self) -> bool:

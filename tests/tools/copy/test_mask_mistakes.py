@@ -90,7 +90,7 @@ def test_a_rule_for_all_headers_is_only_a_doubt_if_no_record_has_one(read: Read)
 def test_an_optional_field_that_no_record_has_is_only_a_doubt(read: Read, rule: str) -> None:
     masks = read(f'[t]\n{rule} = "text"')
     [warning] = mask_warnings(masks, ORDER)
-    assert not warning.is_mistake and "names no field" in warning.text
+    assert not warning.is_mistake and "matches no field" in warning.text
     assert in_json(masks, ORDER) == ORDER
     assert [text for _, text in masks.result_notes(["t"])] == [
         "copied unmasked",

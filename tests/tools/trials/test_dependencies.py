@@ -101,7 +101,7 @@ def test_a_fallback_value_is_shown_beside_the_right_one_and_is_not_called_a_repl
     app.references = [results(price=5)] * 3
     app.leaves("refuse ($DB)", results(reversed(range(COUNT)), price=None))
     printed = app.command()[1]
-    assert "k0: value.price=None in place of value.price=5" in printed
+    assert "k0: value.price=None instead of value.price=5" in printed
     assert causes.FALLBACK.text in printed
 
 

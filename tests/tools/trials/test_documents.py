@@ -59,7 +59,7 @@ def test_a_red_text_has_timelines_and_trials_and_ends_with_the_loss_and_its_fix(
     lines = lines_of(app)
     begin = lines.index("hold-one: lost: 2 in out")
     assert lines[begin + 1 : begin + 4] == [
-        'such as k0: {"id": 0}',
+        'example k0: {"id": 0}',
         'k1: {"id": 1}',
         "timeline 1.0 s it is killed",
     ]
@@ -67,7 +67,7 @@ def test_a_red_text_has_timelines_and_trials_and_ends_with_the_loss_and_its_fix(
     assert "".join(line[0] for line in lines[-22:-7]) == "✗!✓✓✓-?✓✓✓✓✓✓✓✓"
     assert lines[-6:-3] == [
         "✗ hold-one: lost: 2 in out",
-        'such as k0: {"id": 0}',
+        'example k0: {"id": 0}',
         "when killed while one write waits",
     ]
     assert lines[-3].startswith("cause likely: offsets are committed while")

@@ -226,7 +226,7 @@ class TopicMasker:
                 text = _typo_message(rule, near)
                 yield MaskWarning(name, text, _suggest_rule(near, rule), is_mistake=True)
             elif topic.is_tried and not is_found:
-                text = f"{rule} names no field of its schemas or of the sampled records"
+                text = f"{rule} matches no field of its schemas or of the sampled records"
                 yield MaskWarning(name, text)
             elif not is_found and rule.path[1:]:
                 text = f"{rule} cannot be checked, as there is no record and no schema"
@@ -341,7 +341,7 @@ def _unreadable_schema_warning(topic: str, what: str, why: str) -> MaskWarning:
 
 
 def _typo_message(rule: MaskRule, near: FieldPath) -> str:
-    return f"{rule} names no field, and the similar field {path_text(near)} has no rule"
+    return f"{rule} matches no field, and the similar field {path_text(near)} has no rule"
 
 
 def _suggest_rule(path: FieldPath, rule: MaskRule) -> str:

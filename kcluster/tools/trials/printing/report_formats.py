@@ -259,7 +259,7 @@ def finding_details(trial: TrialReport, finding: TrialFinding) -> Iterator[tuple
     at_point = [f"{WORDS[finding.kind]} when {finding.point}"]
     if finding.steps:
         yield "point", at_point
-    yield "such as" if finding.count else "it printed", finding.examples
+    yield "example" if finding.count else "it printed", finding.examples
     yield "timeline", [f"{step.at_s:5.1f} s  {step.text}" for step in finding.steps or trial.steps]
     if finding.point and not finding.steps:
         yield "also", at_point

@@ -71,7 +71,7 @@ def _advice_for(trial: TrialReport, finding: TrialFinding) -> list[str]:
     when = trial.about
     if finding.point:  # Without steps of its own, the count is that of the whole trial.
         when = finding.point if finding.steps else f"{when}; also when {finding.point}"
-    example = "such as", finding.examples[:1]
+    example = "example", finding.examples[:1]
     if not finding.count:
         example = "it printed", finding.examples[-1:]
     details = [example, ("when", [when]), *formats.advice(finding)]

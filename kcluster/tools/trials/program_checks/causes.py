@@ -25,7 +25,7 @@ _SAVE_POSITION: Final = (
 )
 _MOVE_POSITION: Final = (
     "the program commits no offsets to Kafka yet, so let it read in a group, and continue from that"
-    " group's offsets (at first from the start of the log) in place of a position of its own"
+    " group's offsets (at first from the start of the log) instead of a position of its own"
 )
 
 

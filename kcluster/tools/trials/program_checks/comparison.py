@@ -98,7 +98,7 @@ def _explain_remainder(account: Account, evidence: Evidence) -> Iterator[Mismatc
         are_set = all(is_set(result.fields.get(field)) for field in fields)
         yield Mismatch(
             kind=FindingKind.LOST,
-            text=output.describe_difference(result, "in place of", expected),
+            text=output.describe_difference(result, "instead of", expected),
             is_missing=not is_total or _may_catch_up(output, result, expected),
             has_new_value=True,
             fields=fields if are_set else (),
@@ -151,7 +151,7 @@ def _explain_entry(entry: Entry, evidence: Evidence) -> Iterator[Mismatch]:
         is_final = reason in (Reason.OLD_VALUE, Reason.RETRIED)
         mismatch = Mismatch(
             kind=FindingKind.WRONG_TOTALS,
-            text=output.describe_difference(result, "in place of", replaced),
+            text=output.describe_difference(result, "instead of", replaced),
             is_missing=not is_final and _may_catch_up(output, result, replaced),
             fields=output.differing_fields(result, replaced) if reason is Reason.RETRIED else (),
         )

@@ -127,7 +127,7 @@ _KAFKA_GO: Final[Words] = {
 _FRANZ_GO: Final[Words] = {
     Change.ACKS_ALL: "set kgo.RequiredAcks(kgo.AllISRAcks())",
     Change.IDEMPOTENCE: "leave out kgo.DisableIdempotentWrite()",
-    Change.EARLIEST: "begin at kgo.NewOffset().AtStart() in place of AtEnd()",
+    Change.EARLIEST: "begin at kgo.NewOffset().AtStart() instead of AtEnd()",
     Change.READ_COMMITTED: "set kgo.FetchIsolationLevel(kgo.ReadCommitted())",
     Change.MANUAL_COMMITS: "set kgo.DisableAutoCommit()",
     Change.TRANSACTIONAL_ID: "set a kgo.TransactionalID for each instance",
@@ -150,7 +150,7 @@ _SARAMA: Final[Words] = {
     # This call sends no generation (KIP-447), so only the transactional id fences a zombie.
     Change.TRANSACTION: "set Producer.Idempotent = true, Net.MaxOpenRequests = 1, and a"
     " Producer.Transaction.ID for each input partition; write in transactions, call"
-    " AddMessageToTxn in place of MarkMessage, and exit on an error",
+    " AddMessageToTxn instead of MarkMessage, and exit on an error",
     Change.END_STALL: "read Errors() of each AsyncProducer, which blocks otherwise, and exit on an"
     " error",
 }

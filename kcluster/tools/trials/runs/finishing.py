@@ -88,7 +88,7 @@ def _wait_for_end(run: ProgramRun, reader: _ResultReader) -> None:
         elif status in (Status.STALLED, Status.OVERDUE):
             if status is Status.OVERDUE:
                 results = pluralize(reader.shortfall.missing_count, "result")
-                text = f"kcluster has waited in vain for {results}, and restarts the program"
+                text = f"kcluster timed out waiting for {results}, and restarts the program"
                 run.setup.progress.say(f"{run_title(run.history)}: {text}")
             _stop_program(run, reader, is_stalled=status is Status.STALLED)
         elif status is Status.LATE and not was_late and is_quiet:

@@ -22,7 +22,7 @@ DIAGNOSIS = [
     "{under_replicated} partitions? with fewer in-sync replicas than assigned",
     "{under_replicated} under-replicated",
     "waiting for broker {awaited_broker} to catch up",
-    "(?:broker|the) {broker} is {state}",
+    "(?:broker|the) {broker} (?:is|was|has(?= failed)) {state}",
     "broker {broker} has no {fault} space left",
     r"{failed_logs} failed logs?: \S+ on broker {broker}: .*ENOSPC",
     "fault 1: {fault} (?:all APIs at broker )?{faulty_broker}[^;]*",
@@ -48,7 +48,10 @@ PHRASES = {
     "status": [
         r"^\S+ {health} brokers {running_brokers}/{brokers}",
         "{broker} {state} up {uptime}",
-        "the last stable offset of {held_back} has stood still for (?:at least )?{transaction_age}",
+        (
+            "the last stable offset of {held_back} has been stalled"
+            " for (?:at least )?{transaction_age}"
+        ),
         "because of a transaction of producer {producer}",
         "because of transactional id {transaction}",
         *DIAGNOSIS,

@@ -238,7 +238,7 @@ def test_equal_results_are_counted() -> None:
 def test_a_lost_result_is_shown_beside_another_value_of_its_key() -> None:
     [wrong] = compare_results(PLAIN, orders([400, *range(1, COUNT)]))
     assert wrong.kind is FindingKind.LOST
-    assert wrong.examples == ["k0: value.id=400 in place of value.id=0"]
+    assert wrong.examples == ["k0: value.id=400 instead of value.id=0"]
 
 
 def test_a_new_value_of_another_key_does_not_make_up_for_a_loss() -> None:
@@ -343,7 +343,7 @@ def test_an_aggregation_is_compared_by_the_last_value_of_each_key(second: tuple[
 
 def test_a_wrong_total_is_shown_beside_the_right_one() -> None:
     [wrong] = compare_results(learned(totals([20, 100]), totals([100])), totals([100, 80]))
-    assert wrong.examples[0] == "k0: value.total=80 in place of value.total=100"
+    assert wrong.examples[0] == "k0: value.total=80 instead of value.total=100"
 
 
 def test_the_user_can_demand_last_values_of_references_that_are_equal() -> None:

@@ -72,7 +72,7 @@ def test_a_lost_update_names_the_table_the_column_and_the_key():
     assert summary(report_of(program, program.all_results)) == set()
     [finding] = report_of(program, orders(PAYMENTS) | balances(PAYMENTS[:-1])).findings
     assert (finding.kind, finding.output) == ("lost", "table balances")
-    assert finding.examples == ["balances.total of customer c3: 148 in place of 215"]
+    assert finding.examples == ["balances.total of customer c3: 148 instead of 215"]
     assert "--ignore" not in finding.cure
     twice = orders(PAYMENTS) | balances([*PAYMENTS, PAYMENTS[-1]])
     assert summary(report_of(program, twice)) == {"wrong-totals"}
@@ -181,7 +181,7 @@ def test_an_initial_row_that_a_run_leaves_as_it_was_is_a_lost_update():
     assert summary(report_of(program, accounts(PAYMENTS))) == set()
     others = [record for record in PAYMENTS if "c3" not in record.value]
     [finding] = report_of(program, accounts(others)).findings
-    assert finding.examples[0].startswith("balances.total of customer c3: 1000 in place of 1215")
+    assert finding.examples[0].startswith("balances.total of customer c3: 1000 instead of 1215")
 
 
 def test_a_change_of_a_row_that_the_references_leave_alone_does_not_pass():
