@@ -6,10 +6,14 @@ The pictures are written into DIRECTORY, or else next to this file.
 
 It starts a cluster of its own in a temporary directory, which is gone at the end. Run it on a quiet
 machine, because the pictures show latencies.
+
+With `--kafka HOST:PORT`, it takes only the picture of another Kafka cluster. Before that, start a
+load and a slow consumer group there, and kill one of the brokers.
 """
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import functools
 import itertools
@@ -25,6 +29,7 @@ from pathlib import Path
 
 from textual.pilot import Pilot
 
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.tui.app import Top
 from kcluster.tui.pages.learn import Learn
 from kcluster.tui.start import TuiLauncher
@@ -144,7 +149,7 @@ async def take_all(directory: Path) -> None:
         )
         await screen.press("G")
         await screen.wait(FILLED_S)
-        await screen.take("groups", 110, 34)
+        await screen.take("groups", 110, 42)
         await screen.press("O", "3", "k", "y")
         await screen.until(lambda: view.selected_process_state == "killed", "the death of broker 3")
         await screen.wait(DEAD_S)
@@ -178,9 +183,27 @@ async def take_lesson(app: Top, screen: Photographer) -> None:
     await screen.take("lesson", 110, 28)
 
 
+async def take_any_kafka(bootstrap: str, directory: Path) -> None:
+    watch = WatchFeed(bootstrap, external_target=ConnectionTarget(bootstrap))
+    watch.start()
+    app = TuiLauncher(watch, DARK, is_read_only=True).create_app()
+    async with app.run_test(size=(110, 42)) as pilot:
+        screen = Photographer(app, pilot, directory)
+        await screen.press("G")
+        await screen.wait(2 * FILLED_S)
+        await screen.take("any-kafka", 110, 42)
+
+
 def main() -> None:
-    directory = Path(sys.argv[1]) if sys.argv[1:] else HERE
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("directory", nargs="?", type=Path, default=HERE)
+    parser.add_argument("--kafka", metavar="HOST:PORT")
+    arguments = parser.parse_args()
+    directory = arguments.directory
     directory.mkdir(parents=True, exist_ok=True)
+    if arguments.kafka:
+        asyncio.run(take_any_kafka(arguments.kafka, directory))
+        return
     with tempfile.TemporaryDirectory(prefix="kcluster-") as home:
         os.environ["KCLUSTER_HOME"] = os.environ["XDG_STATE_HOME"] = home
         # Commands are then shown without their directory.
