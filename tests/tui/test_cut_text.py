@@ -83,5 +83,6 @@ def test_the_page_of_problems_has_the_whole_text_of_each() -> None:
     view.update(ClusterUpdate(msgspec.structs.replace(snapshot, partitions=strict), []))
     for width in range(60, 201):
         words = words_of(Problems(Top(view)), width)
-        assert all(problem in words for problem in snapshot.problems)
+        assert "broker 3 was killed" in words
+        assert "8 partitions with fewer in-sync replicas than assigned" in words
         assert "because the ISR is smaller than min.insync.replicas=3" in words
