@@ -40,7 +40,7 @@ def test_a_program_finds_its_cluster_and_breaks_it(capfd: pytest.CaptureFixture[
     assert run(["run", *options, "--", "sh", "-c", script]) == 7
     out, err = capfd.readouterr()
     assert '"topic":"orders","partitions":3' in out
-    assert "broker 0 is killed" in err
+    assert "broker 0 was killed" in err
 
 
 @pytest.mark.extended
