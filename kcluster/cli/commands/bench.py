@@ -27,12 +27,12 @@ from kcluster.tools.bench.compare import (
     throughput_ratio,
 )
 from kcluster.tools.bench.produce import ProduceSettings, RoundResult
-from kcluster.tools.bench.warm_up import DEFAULT_LIMIT_S, SHORTEST_S
+from kcluster.tools.bench.warm_up import JVM_WARM_UP_S
 from kcluster.tools.bench.workloads import MetricComparison, compare_clusters, standard_workloads
 
 NOT_STEADY = (
     "* not steady: the speed or the leaders changed after the warm-up, or the warm-up was too short"
-    f" to tell. Try a longer --warm-up, of at least {SHORTEST_S:.0f} s, on an idle machine."
+    f" to tell. A JVM needs --warm-up {JVM_WARM_UP_S:.0f} or more, and the machine must be idle."
 )
 
 app = typer.Typer(name="bench", help="Measure the speed of a cluster.", no_args_is_help=True)
@@ -74,7 +74,7 @@ def produce(
     warm_up: float | None = option(
         "--warm-up SECONDS",
         "Longest time of load before the first measured round. The default is 1, or"
-        f" {DEFAULT_LIMIT_S:.0f} with --vs.",
+        f" {JVM_WARM_UP_S:.0f} with --vs.",
     ),
     rounds: int = option("--rounds N", "Number of rounds; the median is printed.", 5, min=1),
     keep: bool = flag("--keep", "Keep the topic."),
@@ -101,7 +101,7 @@ def produce(
     if versus is not None:
         targets.append(_target_at_address(versus))
     if warm_up is None:
-        warm_up = 1.0 if versus is None else DEFAULT_LIMIT_S
+        warm_up = 1.0 if versus is None else JVM_WARM_UP_S
     if warm_up > 1:
         output.note(f"warming up, for up to {warm_up:.0f} s")
     plan = BenchPlan(
@@ -147,7 +147,7 @@ def compare(
     warm_up: float = option(
         "--warm-up SECONDS",
         "Longest time of the warm-up, for both clusters and all workloads together.",
-        DEFAULT_LIMIT_S,
+        JVM_WARM_UP_S,
     ),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:

@@ -138,7 +138,7 @@ class BenchCluster:
 
     def is_steady(self, rounds: list[RoundResult], warm_up: WarmUp) -> bool:
         """Whether these rounds ran on the same brokers as their warm-up, and at the same speed."""
-        return not self._have_roles_changed and warm_up.agrees_with(rounds)
+        return not self._have_roles_changed and warm_up.is_steady(rounds)
 
     @contextmanager
     def open_produce_benchmark(self, plan: BenchPlan) -> Iterator[ProduceBenchmark]:

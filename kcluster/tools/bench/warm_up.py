@@ -20,8 +20,9 @@ from typing import Final
 
 from kcluster.tools.bench.produce import RoundResult
 
-DEFAULT_LIMIT_S: Final = 120.0
-"""The default limit of the warm-up before a comparison."""
+JVM_WARM_UP_S: Final = 300.0
+"""After a warm-up of this length, three new brokers of Kafka on two cores get no faster. It is the
+default limit of the warm-up before a comparison."""
 
 SHORTEST_S: Final = 60.0
 """No result counts as steady after a shorter warm-up, because a cold JVM can keep one speed for
@@ -44,19 +45,23 @@ class WarmUp:
     open_load: Callable[[], AbstractContextManager[RunRound]]
     """Prepares the load on a new topic, and deletes the topic at the end."""
     rounds: list[RoundResult] = field(default_factory=list)
-    was_long_enough: bool = False
+    elapsed_s: float = 0.0
+    """How long the warm-up of all loads has lasted."""
 
     @property
     def is_complete(self) -> bool:
         """Whether the first half of the warm-up was already as fast as the second."""
-        return self.agrees_with(self.rounds[: len(self.rounds) // 2])
+        first_half = self.rounds[: len(self.rounds) // 2]
+        return self.elapsed_s >= SHORTEST_S and self._agrees_with_second_half(first_half)
 
-    def agrees_with(self, rounds: Sequence[RoundResult]) -> bool:
-        """Whether these rounds had the same throughput as the second half of the warm-up.
+    def is_steady(self, rounds: Sequence[RoundResult]) -> bool:
+        """Whether the load had reached its full speed, and these measured rounds kept it."""
+        is_warm = self.is_complete or self.elapsed_s >= JVM_WARM_UP_S
+        return is_warm and self._agrees_with_second_half(rounds)
 
-        A measurement is steady only if this holds for its rounds."""
+    def _agrees_with_second_half(self, rounds: Sequence[RoundResult]) -> bool:
         second_half = self.rounds[len(self.rounds) // 2 :]
-        if not self.was_long_enough or len(second_half) < ROUNDS_PER_TOPIC:
+        if len(second_half) < ROUNDS_PER_TOPIC:
             return False
         expected = statistics.median(result.mb_per_s for result in second_half)
         actual = statistics.median(result.mb_per_s for result in rounds)
@@ -71,7 +76,7 @@ def run_warm_ups(warm_ups: Sequence[WarmUp], limit_s: float) -> None:
     for current in itertools.cycle(warm_ups):
         now = time.monotonic()
         for warm_up in warm_ups:
-            warm_up.was_long_enough = now >= began + SHORTEST_S
+            warm_up.elapsed_s = now - began
         if now >= deadline or all(warm_up.is_complete for warm_up in warm_ups):
             return
         with current.open_load() as run_round:

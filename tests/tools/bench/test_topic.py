@@ -51,6 +51,6 @@ def test_a_cluster_that_refuses_assignments_is_steady_only_with_the_same_leader(
         with cluster.open_produce_benchmark(compare.BenchPlan(ProduceSettings())):
             pass
     warm_up = MagicMock()
-    warm_up.agrees_with.return_value = True
+    warm_up.is_steady.return_value = True
     assert admin.create_topic.call_count == 2
     assert cluster.is_steady([], warm_up) is is_steady

@@ -43,14 +43,21 @@ def test_a_result_is_steady_if_it_agrees_with_the_warm_up(clock, measured, is_st
     load = clock.load(lambda now: 50)
     run_warm_ups([load], 300)
     assert clock.now == 60
-    assert load.agrees_with([round_at(measured)]) is is_steady
+    assert load.is_steady([round_at(measured)]) is is_steady
 
 
 def test_the_warm_up_goes_on_while_one_load_gets_faster(clock):
     jvm = clock.load(lambda now: 10 if now < 40 else 50)
     run_warm_ups([clock.load(lambda now: 50), jvm], 300)
     assert 100 < clock.now < 300
-    assert jvm.agrees_with([round_at(50)])
+    assert jvm.is_steady([round_at(50)])
+
+
+@pytest.mark.parametrize(("limit_s", "is_steady"), [(120, False), (300, True)])
+def test_a_load_that_got_faster_needs_the_whole_warm_up_of_a_jvm(clock, limit_s, is_steady):
+    jvm = clock.load(lambda now: min(now, 200))
+    run_warm_ups([jvm], limit_s)
+    assert jvm.is_steady(jvm.rounds[len(jvm.rounds) // 2 :]) is is_steady
 
 
 @pytest.mark.parametrize("limit_s", [1, 10, 121])
@@ -65,4 +72,4 @@ def test_all_loads_share_the_limit(clock, limit_s):
 def test_a_short_warm_up_proves_nothing(clock, limit_s):
     load = clock.load(lambda now: 50)
     run_warm_ups([load], limit_s)
-    assert not load.agrees_with([round_at(50)])
+    assert not load.is_steady([round_at(50)])
