@@ -147,9 +147,9 @@ test-catalogue: $(TEST_READY) postgres-package
 	$(PY) -m pytest -n 4 --maxschedchunk 1 tests/live/trials/test_table_services.py
 
 # The tests, the signatures, the examples and the manual of an earlier release, against this package.
-# PREVIOUS is its tag or its commit; the default is 0.3.0. Its package is moved aside, so that mypy
+# PREVIOUS is its tag or its commit; the default is 0.4.0. Its package is moved aside, so that mypy
 # can read it and nothing imports it. TESTS narrows the checks.
-PREVIOUS ?= d8faf255
+PREVIOUS ?= e338da95
 test-previous: $(TEST_READY)
 	rm -rf build/previous && mkdir -p build/previous/package
 	git archive --output build/previous/files.tar $(PREVIOUS)
