@@ -31,8 +31,8 @@ from kcluster.tools.bench.warm_up import JVM_WARM_UP_S
 from kcluster.tools.bench.workloads import MetricComparison, compare_clusters, standard_workloads
 
 NOT_STEADY = (
-    "* not steady: the speed or the leaders changed after the warm-up, or the warm-up was too short"
-    f" to tell. A JVM needs --warm-up {JVM_WARM_UP_S:.0f} or more, and the machine must be idle."
+    "* not steady: the speed, a leader or an ISR changed, or the warm-up was too short to tell. The"
+    f" machine must be idle, and a JVM needs --warm-up {JVM_WARM_UP_S:.0f} or more."
 )
 
 app = typer.Typer(name="bench", help="Measure the speed of a cluster.", no_args_is_help=True)
@@ -99,6 +99,9 @@ def produce(
     )
     targets = [_resolve_target(cluster) if bootstrap is None else _target_at_address(bootstrap)]
     if versus is not None:
+        if ":" not in versus:
+            why = "--vs takes HOST:PORT; `kcluster bench compare` also takes names"
+            raise InvalidInput(f"{versus!r} is not an address", why)
         targets.append(_target_at_address(versus))
     if warm_up is None:
         warm_up = 1.0 if versus is None else JVM_WARM_UP_S
@@ -118,6 +121,7 @@ def produce(
 
     outcomes = run_benchmark(targets, plan, print_round)
     print_json_or_text(output_format, partial(_print_outcomes, outcomes), as_json(plan, outcomes))
+    _warn_of_unequal_work([outcome.replication_factor for outcome in outcomes])
 
 
 def _print_outcomes(cluster_results: list[ClusterResult]) -> None:
@@ -153,9 +157,10 @@ def compare(
 ) -> None:
     """Compare the speed of two clusters of any kind.
 
-    It writes and reads with several workloads, and prints medians, their spread, and the ratio of
-    the two clusters. For brokers on this machine it also prints the processor time that a request
-    costs.
+    It writes and reads with several workloads, and prints medians, their spread, and the ratio of A
+    to B. For brokers on this machine it also prints the processor time that a request costs. It
+    creates and deletes topics whose names begin with kcluster-bench, with the default replication
+    factor of each cluster.
 
     The warm-up runs the same workloads on the same leaders and followers, because a JVM needs
     minutes of load to reach its speed. A * beside the spread marks a result that was not steady.
@@ -180,6 +185,16 @@ def compare(
     display(output_format, table, results=[_comparison_json(targets, result) for result in results])
     if not all(all(result.are_steady) for result in results):
         output.note(NOT_STEADY)
+    _warn_of_unequal_work(results[0].replication_factors)
+
+
+def _warn_of_unequal_work(replication_factors: Sequence[int]) -> None:
+    if len(set(replication_factors)) > 1:
+        first, second = replication_factors
+        output.warning(
+            f"the comparison is unfair: the replication factor was {first} in the first cluster,"
+            f" and {second} in the second"
+        )
 
 
 def _resolve_target(text: str) -> BenchTarget:
@@ -221,10 +236,14 @@ def _comparison_json(
         "figure": comparison.figure,
         "unit": comparison.unit,
         "clusters": [
-            {"target": target.name, "median": value, "spread": round(spread, 3), "steady": steady}
-            for target, value, spread, steady in zip(
-                targets, comparison.values, comparison.spreads, comparison.are_steady, strict=True
-            )
+            {
+                "target": target.name,
+                "replication_factor": comparison.replication_factors[index],
+                "median": comparison.values[index],
+                "spread": round(comparison.spreads[index], 3),
+                "steady": comparison.are_steady[index],
+            }
+            for index, target in enumerate(targets)
         ],
         "ratio": comparison.ratio,
     }

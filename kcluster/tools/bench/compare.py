@@ -67,6 +67,7 @@ class ClusterResult:
     rounds: list[RoundResult]
     batch_bytes: int
     records_in_batch: int
+    replication_factor: int
     is_steady: bool = False
     """Whether the rounds had the same throughput as the end of a long warm-up."""
 
@@ -100,8 +101,14 @@ def run_benchmark(
     with ExitStack() as stack:
         loads = [stack.enter_context(cluster.open_produce_benchmark(plan)) for cluster in clusters]
         outcomes = [
-            ClusterResult(target, [], round(load.batch_bytes), load.records_in_batch)
-            for target, load in zip(targets, loads, strict=True)
+            ClusterResult(
+                target=cluster.target,
+                rounds=[],
+                batch_bytes=round(load.batch_bytes),
+                records_in_batch=load.records_in_batch,
+                replication_factor=cluster.replication_factor,
+            )
+            for cluster, load in zip(clusters, loads, strict=True)
         ]
         for load in loads:
             if plan.warm_up_s > 0:
@@ -135,6 +142,8 @@ class BenchCluster:
         self._placements: dict[int, topic.Placement] = {}
         """The placement of the first topic with each number of partitions."""
         self._have_roles_changed = False
+        self.replication_factor = 0
+        """The replication factor of the latest topic."""
 
     def is_steady(self, rounds: list[RoundResult], warm_up: WarmUp) -> bool:
         """Whether these rounds ran on the same brokers as their warm-up, and at the same speed."""
@@ -155,11 +164,14 @@ class BenchCluster:
                 if not plan.keep_topic:
                     stack.callback(topic.delete, target.connection_target, name)
                 placement = topic.wait_for_leaders(admin, name, partitions)
+            self.replication_factor = len(placement.assignment[0])
             if placement != self._placements.setdefault(partitions, placement):
                 self._have_roles_changed = True
             benchmark = ProduceBenchmark(plan.load, name, placement.leaders, target.security)
             stack.callback(benchmark.close)
             yield benchmark
+            if not topic.has_placement(target.connection_target, name, placement):
+                self._have_roles_changed = True
 
     def _create_topic(self, admin: Admin, name: str, plan: BenchPlan) -> None:
         configs = _topic_configs(plan)
@@ -194,6 +206,7 @@ def as_json(plan: BenchPlan, cluster_results: list[ClusterResult]) -> dict[str, 
         "results": [
             {
                 "target": outcome.target.name,
+                "replication_factor": outcome.replication_factor,
                 "batch_bytes": outcome.batch_bytes,
                 "records_in_batch": outcome.records_in_batch,
                 "mb_per_s": round(outcome.median(mb_per_s), 2),

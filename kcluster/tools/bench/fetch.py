@@ -46,7 +46,7 @@ class FetchBenchmark:
         latencies: list[float] = []
         began = now = time.perf_counter()
         offset = read_bytes = records = 0
-        while now - began < seconds:
+        while not latencies or now - began < seconds:
             frame = self._fetch(offset)
             position = self._records_at
             next_offset = offset

@@ -34,7 +34,7 @@ class Placement:
     """The brokers of a topic."""
 
     leaders: dict[int, Address]
-    """The address of each partition's leader."""
+    """The address of the leader of each partition whose replicas are all in sync."""
     assignment: Assignment
 
 
@@ -92,25 +92,36 @@ def wait_for_leaders(admin: Admin, topic: str, partitions: int) -> Placement:
     return placement
 
 
+def has_placement(target: ConnectionTarget, topic: str, placement: Placement) -> bool:
+    """Whether the cluster confirms that the topic still has these leaders and in-sync replicas."""
+    try:
+        with connect_admin(target) as admin:
+            return admin.do(_fetch_placement(topic), LEADERS_MS) == placement
+    except ApiError:
+        return False
+
+
 def _await_in_sync(topic: str, partitions: int) -> Operation[Placement]:
     with ops.LastRetryError() as reason:
         while True:
-            metadata = yield from ops.fetch_metadata([topic])
-            addresses = {broker.node_id: (broker.host, broker.port) for broker in metadata.brokers}
-            ready = {
-                partition.partition_index: addresses[partition.leader_id]
-                for partition in metadata.topics[0].partitions
-                if partition.leader_id in addresses
-                and len(partition.isr_nodes) == len(partition.replica_nodes)
-            }
-            if len(ready) == partitions:
-                replicas = {
-                    partition.partition_index: list(partition.replica_nodes)
-                    for partition in metadata.topics[0].partitions
-                }
-                return Placement(ready, [replicas[index] for index in range(partitions)])
+            placement = yield from _fetch_placement(topic)
+            if len(placement.leaders) == partitions:
+                return placement
             yield from reason.record_and_back_off(
                 ErrorCode.LEADER_NOT_AVAILABLE,
-                f"only {len(ready)} of {partitions} partitions of {topic} have a leader and all"
-                " replicas in sync",
+                f"only {len(placement.leaders)} of {partitions} partitions of {topic} have a leader"
+                " and all replicas in sync, so a broker may be down",
             )
+
+
+def _fetch_placement(topic: str) -> Operation[Placement]:
+    metadata = yield from ops.fetch_metadata([topic])
+    addresses = {broker.node_id: (broker.host, broker.port) for broker in metadata.brokers}
+    partitions = sorted(metadata.topics[0].partitions, key=lambda each: each.partition_index)
+    leaders = {
+        partition.partition_index: addresses[partition.leader_id]
+        for partition in partitions
+        if partition.leader_id in addresses
+        and len(partition.isr_nodes) == len(partition.replica_nodes)
+    }
+    return Placement(leaders, [list(partition.replica_nodes) for partition in partitions])

@@ -172,6 +172,7 @@ class MetricComparison:
     are_steady: tuple[bool, ...]
     """For each cluster, whether the workload had the same throughput as at the end of a long
     warm-up."""
+    replication_factors: tuple[int, ...]
 
     @property
     def ratio(self) -> float | None:
@@ -219,7 +220,8 @@ def compare_clusters(
             cluster.is_steady(measured.rounds, warm_ups[workload, cluster])
             for cluster, measured in zip(clusters, measurements, strict=True)
         )
-        yield from _compare_metrics(workload, measurements, are_steady)
+        replication_factors = tuple(cluster.replication_factor for cluster in clusters)
+        yield from _compare_metrics(workload, measurements, are_steady, replication_factors)
 
 
 def _run_workload(
@@ -239,10 +241,21 @@ def _run_workload(
 
 
 def _compare_metrics(
-    workload: BenchWorkload, measurements: list[Measurements], are_steady: tuple[bool, ...]
+    workload: BenchWorkload,
+    measurements: list[Measurements],
+    are_steady: tuple[bool, ...],
+    replication_factors: tuple[int, ...],
 ) -> Iterator[MetricComparison]:
     for name, unit, read in workload.figures:
         values = [read(measured) for measured in measurements]
         medians = tuple(statistics.median(series) if series else None for series in values)
         spreads = tuple(relative_spread(series) if series else 0.0 for series in values)
-        yield MetricComparison(workload.name, name, unit, medians, spreads, are_steady)
+        yield MetricComparison(
+            workload=workload.name,
+            figure=name,
+            unit=unit,
+            values=medians,
+            spreads=spreads,
+            are_steady=are_steady,
+            replication_factors=replication_factors,
+        )

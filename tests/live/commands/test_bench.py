@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import json
+from unittest.mock import Mock
 
 import pytest
 
+from kcluster import Cluster
 from kcluster.client import Admin
 from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.tools.bench import topic
-from kcluster.tools.bench.compare import BenchTarget
+from kcluster.tools.bench.compare import BenchCluster, BenchPlan, BenchTarget
+from kcluster.tools.bench.produce import ProduceSettings
 from kcluster.tools.bench.workloads import compare_clusters, standard_workloads
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
@@ -65,5 +68,33 @@ def test_a_result_after_a_short_warm_up_is_marked(cluster, line):
     table = kcluster(*words.split())
     assert "0%*" in table.stdout
     assert "* not steady" in table.stderr
+    assert "unfair" not in table.stderr
     result = json.loads(kcluster(*words.split(), "-o", "json").stdout)["results"][0]
     assert result.get("clusters", [result])[0]["steady"] is False
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("line", ["compare {} {} --only read", "produce -b {} --vs {}"])
+def test_unequal_replication_factors_are_reported(cluster, line):
+    with Cluster(brokers=1) as single:
+        command = line.format(cluster.bootstrap, single.bootstrap)
+        result = kcluster(*f"bench {command} --warm-up 0 --duration 0 --rounds 1 -o json".split())
+    assert "was 3 in the first cluster, and 1 in the second" in result.stderr
+    results = json.loads(result.stdout)["results"]
+    sides = results[0].get("clusters", results)
+    assert [side["replication_factor"] for side in sides] == [3, 1]
+
+
+@pytest.mark.extended
+def test_a_result_is_not_steady_after_a_follower_has_died():
+    warm_up = Mock(is_steady=lambda rounds: True)
+    plan = BenchPlan(ProduceSettings())
+    with Cluster(brokers=3) as cluster:
+        measured = BenchCluster(BenchTarget("own", parse_bootstrap(cluster.bootstrap)))
+        with measured.open_produce_benchmark(plan) as benchmark:
+            benchmark.run(0.01)
+        assert measured.is_steady([], warm_up)
+        with measured.open_produce_benchmark(plan) as benchmark:
+            cluster.kill(follower_of=f"{benchmark.topic}-0")
+            benchmark.run(0.01)
+        assert not measured.is_steady([], warm_up)

@@ -70,7 +70,7 @@ def test_the_results_are_medians_and_the_ratio_compares_them() -> None:
             )
             for rate in megabytes
         ]
-        return ClusterResult(BenchTarget("x", []), rounds, 1, 1)
+        return ClusterResult(BenchTarget("x", []), rounds, 1, 1, 3)
 
     our_result = outcome(10, 40, 20)
     assert our_result.median(mb_per_s) == 20
