@@ -10,8 +10,8 @@ need while the consumer waits. The brokers have to run on this machine.
 On the machine of docs/internals/benchmarks.md, three brokers need:
 
     records per second       kcluster                Apache Kafka
-    0, the consumer waits    0.7 (0.5 to 1.2)        9.5 (9.2 to 12.0)
-    50                       11.5 (10.7 to 12.0)     24.2 (21.7 to 26.7)
+    0, the consumer waits    1.5 (1.2 to 1.5)        11.2 (7.7 to 13.5)
+    50                       15.7 (14.7 to 15.7)     33.5 (29.0 to 37.0)
 
 A record that arrives alone wakes a broker six times. The processor's caches are cold each time, so
 the same code takes several times as long as under load.
