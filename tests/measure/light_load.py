@@ -7,7 +7,8 @@ in a consumer group. The clusters take turns. Prints the processor time of all b
 of one core, as the median of all rounds with the lowest and the highest, and beside it what they
 need while the consumer waits. The brokers have to run on this machine.
 
-On the machine of docs/internals/benchmarks.md, three brokers need:
+These figures are from the machine of docs/internals/benchmarks.md, after `kcluster bench compare`,
+with `--rate 50 --warm-up 60 --seconds 4 --rounds 3`. Three brokers need:
 
     records per second       kcluster                Apache Kafka
     0, the consumer waits    1.5 (1.2 to 1.5)        11.2 (7.7 to 13.5)
