@@ -97,12 +97,12 @@ def produce(
         round_s=duration,
         round_bytes=_parse_size(size),
     )
-    targets = [_resolve_target(cluster) if bootstrap is None else _target_at_address(bootstrap)]
+    if bootstrap is None:
+        targets = [_resolve_target(cluster, hint="--cluster dev")]
+    else:
+        targets = [_target_at_address(bootstrap, hint="--bootstrap localhost:9092")]
     if versus is not None:
-        if ":" not in versus:
-            why = "--vs takes HOST:PORT; `kcluster bench compare` also takes names"
-            raise InvalidInput(f"{versus!r} is not an address", why)
-        targets.append(_target_at_address(versus))
+        targets.append(_target_at_address(versus, hint="--vs localhost:9092"))
     if warm_up is None:
         warm_up = 1.0 if versus is None else JVM_WARM_UP_S
     if warm_up > 1:
@@ -178,7 +178,11 @@ def compare(
     if not selected_workloads:
         workload_names = ", ".join(workload.name for workload in workloads)
         raise InvalidInput(f"no workload has {' or '.join(only or [])} in its name", workload_names)
-    targets = _resolve_target(first), _resolve_target(second)
+    for text in filters:
+        if not any(text in load.name.lower() for load in workloads):
+            output.warning(f"no workload has {text} in its name")
+    hint = "kcluster bench compare dev localhost:9092"
+    targets = _resolve_target(first, hint), _resolve_target(second, hint)
     results = list(compare_clusters(targets, selected_workloads, rounds, warm_up, output.note))
     columns = ["WORKLOAD", "FIGURE", "UNIT", first, "SPREAD", second, "SPREAD", "RATIO"]
     table = Table(columns, [_comparison_row(result) for result in results], numbers=columns[3:])
@@ -197,10 +201,10 @@ def _warn_of_unequal_work(replication_factors: Sequence[int]) -> None:
         )
 
 
-def _resolve_target(text: str) -> BenchTarget:
+def _resolve_target(text: str, hint: str) -> BenchTarget:
     """Return the cluster with this name, or at this address."""
     if ":" in text:
-        return _target_at_address(text)
+        return _target_at_address(text, hint)
     if (saved := connection_options.saved_target(text)) is not None:
         assert not isinstance(saved.security, str)
         return BenchTarget(text, parse_bootstrap(str(saved.where)), saved.security)
@@ -208,10 +212,15 @@ def _resolve_target(text: str) -> BenchTarget:
     return BenchTarget(text, parse_bootstrap(bootstrap), security)
 
 
-def _target_at_address(bootstrap: str) -> BenchTarget:
+def _target_at_address(bootstrap: str, hint: str) -> BenchTarget:
+    """Return the cluster at this address. The error for an invalid address shows `hint`."""
+    try:
+        addresses = parse_bootstrap(bootstrap)
+    except InvalidInput as error:
+        raise error.reworded(hint=hint) from None
     security = connection_options.broker_target("", bootstrap).security
     assert not isinstance(security, str)
-    return BenchTarget(bootstrap, parse_bootstrap(bootstrap), security)
+    return BenchTarget(bootstrap, addresses, security)
 
 
 def _comparison_row(comparison: MetricComparison) -> list[str | None]:

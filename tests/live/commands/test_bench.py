@@ -85,6 +85,31 @@ def test_unequal_replication_factors_are_reported(cluster, line):
     assert [side["replication_factor"] for side in sides] == [3, 1]
 
 
+@pytest.mark.parametrize(
+    ("line", "corrected"),
+    [
+        ("produce -c host:x", "produce -c dev"),
+        ("produce -b host:x", "produce -b localhost:9092"),
+        ("produce -b {} --vs dev", "produce -b {} --vs localhost:9092"),
+        ("produce -b {} --vs host:x", "produce -b {} --vs localhost:9092"),
+        ("compare {} host:x", "compare dev localhost:9092"),
+    ],
+)
+def test_the_hint_for_an_invalid_address_corrects_the_argument(cluster, line, corrected):
+    result = kcluster("bench", *line.format(cluster.bootstrap).split())
+    assert result.returncode == 2
+    assert result.stderr.rstrip().endswith(f"bench {corrected.format(cluster.bootstrap)}")
+
+
+@pytest.mark.extended
+def test_a_filter_that_matches_no_workload_is_reported(cluster):
+    options = "--only READ --only wirte --warm-up 0 --duration 0 --rounds 1"
+    result = kcluster("bench", "compare", cluster.bootstrap, cluster.bootstrap, *options.split())
+    assert result.returncode == 0
+    warnings = [line for line in result.stderr.splitlines() if "no workload" in line]
+    assert warnings == ["warning: no workload has wirte in its name"]
+
+
 @pytest.mark.extended
 def test_a_result_is_not_steady_after_a_follower_has_died():
     warm_up = Mock(is_steady=lambda rounds: True)
