@@ -77,6 +77,9 @@ class ControlServer:
         loop.call_soon(self._drain_socket)
 
     def close(self) -> None:
+        """Close the socket. The event loop runs a moment longer, so a command may still end.
+
+        Its client gets no response, and notices that the supervisor has exited."""
         if self._watch_handle is not None:
             self._watch_handle.cancel()
         self._loop.remove_reader(self._fd)
@@ -94,6 +97,8 @@ class ControlServer:
 
         No request may be left, because ZeroMQ's file descriptor signals only changes, not that
         messages are waiting."""
+        if self._socket.closed:
+            return
         while int(self._socket.getsockopt(zmq.EVENTS)) & zmq.POLLIN:
             identity, *frames = self._socket.recv_multipart(zmq.NOBLOCK)
             try:
@@ -183,6 +188,8 @@ class ControlServer:
 
     def _send_response(self, identity: bytes, number: int, response: c.Response) -> None:
         """Send a response. It is dropped when the client has ended or does not read."""
+        if self._socket.closed:
+            return
         frames = [identity, self._encoder.encode(c.NumberedResponse(number, response))]
         with contextlib.suppress(zmq.Again):
             self._socket.send_multipart(frames, zmq.NOBLOCK)
