@@ -50,6 +50,8 @@ func produce(codec compress.Compression, name string, number int) error {
 		Compression:  codec,
 		Balancer:     kafka.BalancerFunc(firstPartition),
 		BatchTimeout: time.Millisecond,
+		// Apache Kafka notices after nine seconds that a broker is dead; the default gives up after seven.
+		MaxAttempts: 30,
 	}
 	defer writer.Close()
 	return writer.WriteMessages(ctx, message(name, number))

@@ -40,7 +40,9 @@ func (l *login) Begin(user, password, identity string) error {
 // token is a TokenProvider.
 type token string
 
-func (t token) Token() (*sarama.AccessToken, error) { return &sarama.AccessToken{Token: string(t)}, nil }
+func (t token) Token() (*sarama.AccessToken, error) {
+	return &sarama.AccessToken{Token: string(t)}, nil
+}
 
 func settings(password string) *sarama.Config {
 	config := sarama.NewConfig()
