@@ -4,6 +4,7 @@ import java.util.Map;
 import java.util.Properties;
 import java.util.Scanner;
 import java.util.concurrent.ExecutionException;
+import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -21,7 +22,11 @@ class Faults {
     static final Map<String, String> CONSUMER = Map.of(
         "default.api.timeout.ms", "5000", "request.timeout.ms", "4000", "auto.offset.reset", "earliest");
 
-    public static void main(String[] arguments) {
+    public static void main(String[] arguments) throws Exception {
+        // On a busy machine, the first request of a JVM takes longer than the timeouts above.
+        try (Admin admin = Admin.create(Map.of("bootstrap.servers", arguments[0]))) {
+            admin.listTopics().names().get();
+        }
         Scanner input = new Scanner(System.in);
         while (input.hasNextLine()) {
             String[] command = input.nextLine().split(" ", 2);
