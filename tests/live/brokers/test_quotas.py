@@ -93,6 +93,7 @@ class Writer:
             self.acknowledged += len(VALUE)
 
     def _write(self) -> None:
+        due_s = time.monotonic()
         while not self._stops.is_set():
             try:
                 self._producer.produce(self._topic, VALUE, on_delivery=self._delivered)
@@ -100,7 +101,9 @@ class Writer:
             except BufferError:
                 self._producer.poll(0.02)
             if self._pause_s:
-                self._stops.wait(self._pause_s)
+                # A pause lasts longer on a busy machine, so the next ones make up for that.
+                due_s += self._pause_s
+                self._stops.wait(due_s - time.monotonic())
 
     def wait_until_told(self) -> None:
         wait_until(lambda: any(self.told_ms), "the client is throttled", 30)
