@@ -20,7 +20,7 @@ def is_missing_later(
 ) -> bool:
     """Whether the last of the references with the required input lacks all missing results. One
     with new values does not count, because a new time makes it seem to lack every result."""
-    first = output.with_results(output.results_in(same_input[0].results))
+    first = output.for_part(same_input[0].results)
     last = output.final_results(same_input[-1].results)
     lacked = output.subtract(first.results, last)
     return not output.subtract(account.missing, lacked) and not has_unexpected_values(first, last)

@@ -110,6 +110,27 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True, dict=True):
             return self.database.rows_of(self.name, by_output, self.initial_rows)
         return self.batching.split(by_output.get(self.name, []))
 
+    def results_of_part(self, reference: Results) -> list[ResultRecord]:
+        """Return the results that a reference with a part of the input has in this output, without
+        those that it has repeated by chance.
+
+        A foreign-key join of Kafka Streams writes a result twice in some runs without faults. A
+        repetition counts as such a chance if the reference has only results that the whole input
+        has too, but has one of them more often. That proves nothing if later input changes the
+        results, or if many of them are equal anyway.
+        """
+        results = self.results_in(reference)
+        if self.is_in_database or self.has_rows or not self.has_distinct_results:
+            return results
+        surplus = self.subtract(results, self.results)
+        if self.without_equal(surplus, self.results):
+            return results
+        return self.subtract(results[::-1], surplus)[::-1]
+
+    def for_part(self, reference: Results) -> ExpectedOutput:
+        """Return this output with the results of a reference that had a part of the input."""
+        return self.with_results(self.results_of_part(reference))
+
     def fingerprint(self, result: ResultRecord) -> Fingerprint:
         """Return a value that is equal for results which are equal in all compared fields."""
         agreed = self.agreed

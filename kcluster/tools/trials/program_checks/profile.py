@@ -117,11 +117,12 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
         others = [out.name for out in self.outputs if out.name not in self.output_topics]
         return Target(TargetKind.COMMITS, (others or self.output_topics)[-1])
 
-    def differs(self, results: Results, names: Container[str]) -> bool:
-        """Whether `results` differ from the results of the whole input, in one of the named
-        outputs."""
+    def differs(self, reference: Results, names: Container[str]) -> bool:
+        """Whether the results of a part of the input differ from those of the whole input, in one
+        of the named outputs."""
         return any(
-            output.count_run_by_fields(results) != output.count_by_fields(output.results)
+            output.count_by_fields(output.for_part(reference).results)
+            != output.count_by_fields(output.results)
             for output in self.outputs
             if output.name in names
         )

@@ -124,18 +124,18 @@ class RunComparison:
             readings = [reading for run in runs for reading in run.readings]
             initial_rows = removed_rows(output.name, readings)
             output = output.with_initial_rows(initial_rows)
-        return output.with_results(output.results_in(allowed))
+        return output.for_part(allowed)
 
     def _evidence(
         self, output: ExpectedOutput, required_lines: Sequence[Line], results: list[ResultRecord]
     ) -> Evidence:
         """Return the evidence for the `results` of an output, if these records are required."""
         ledger = self.ledger
-        of_required = output.results_in(self._results_without_faults(required_lines))
+        of_required = output.results_of_part(self._results_without_faults(required_lines))
         required = output.with_results(of_required).results
         before = []
         if self._before is not None:
-            before = output.final_results(self._results_without_faults(self._before))
+            before = output.for_part(self._results_without_faults(self._before)).results
         failed_count = self._failed_request_count()
         with_aborted = output.final_results(self._profile.first.results) if ledger.forbidden else []
         # These pairs of references may show further fields that later input changes.
@@ -475,7 +475,7 @@ def _fields_with_other_values(
 def _has_all(output: ExpectedOutput, results: Results, expected: Results) -> bool:
     """Whether an output has the expected results, apart from repetitions."""
     actual = output.count_run_by_fields(results)
-    expected_counts = output.count_run_by_fields(expected)
+    expected_counts = output.count_by_fields(output.for_part(expected).results)
     return not (expected_counts - actual or actual.keys() - expected_counts.keys())
 
 

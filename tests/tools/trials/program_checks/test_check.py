@@ -20,7 +20,7 @@ from kcluster.tools.trials.program_checks.run_comparison import RunComparison, n
 from kcluster.tools.trials.program_checks.scenarios import Trial
 from kcluster.tools.trials.program_checks.waiting import Completeness
 from kcluster.wire.bus.monitoring import RefusedRequest
-from tests.support.histories import ORDERS, Program, copies, copy_of, summary
+from tests.support.histories import ORDERS, Program, copies, copy_of, reference_history, summary
 
 OUT = Target(TargetKind.TOPIC, "out")
 PRODUCE_FAILS = PointFault(FaultPoint(target=OUT, name="Produce"), PointFailure.ONCE)
@@ -78,6 +78,69 @@ def test_the_malformed_record_does_not_excuse_the_last_value_of_another_record()
     program = Program(lambda records: copies(records[:4]), options=LAST_VALUES)
     results = [*copies(ORDERS[1:4])["out"], ResultRecord.parse(0, "k0", "invalid", {})]
     assert outcome(program, {"out": results}, scenario="garbage") == {"lost"}
+
+
+# --- a reference that repeats a result by chance --------------------------------------------
+
+
+def join_that_repeats_in(*record_counts):
+    """Return a program that writes one result twice in the references with so many records."""
+
+    def process(records):
+        repeated = records[2:3] if len(records) in record_counts else []
+        return copies([*records[:3], *repeated, *records[3:]])
+
+    return Program(process)
+
+
+@pytest.mark.parametrize("repeats_in", [(), (9,), (10,), (9, 10)])
+@pytest.mark.parametrize(
+    ("written", "expected"),
+    [
+        (ORDERS[:10], set()),
+        ([*ORDERS[:3], *ORDERS[2:10]], {"duplicates"}),
+        ([*ORDERS[:2], *ORDERS[3:10]], {"lost"}),
+        ([*ORDERS[:3], *ORDERS[2:9]], {"lost", "duplicates"}),
+    ],
+    ids=["once", "twice", "never", "twice, and the single record never"],
+)
+def test_a_repetition_in_a_reference_with_less_input_changes_no_finding(
+    repeats_in, written, expected
+):
+    program = join_that_repeats_in(*repeats_in)
+    program.lines = program.lines[:10]
+    history = program.finished(copies(written), is_single=True)
+    program.add_references_for(history)
+    # After a loss, the engine runs the same input once more.
+    again = reference_history(program.lines, Program().results_of)
+    program.references.append(again)
+    assert summary(program.check(history)) == expected
+
+
+def test_a_repetition_in_a_reference_does_not_make_a_fault_seem_to_have_an_effect():
+    program = join_that_repeats_in(16)
+    under_fault = copies(ORDERS[:16])
+    assert outcome(program, program.all_results, under_fault=under_fault) == {"inconclusive"}
+    assert not program.profile.differs(copies([*ORDERS, ORDERS[2]]), ["out"])
+
+
+@pytest.mark.parametrize(
+    ("name", "whole", "part"),
+    [
+        ("out", "a b c d", "a b b e"),
+        ("out", "a a a b", "a b b"),
+        (STATE, "a b c d", "a b b"),
+    ],
+    ids=["with a new value", "among equal results", "in a database"],
+)
+def test_a_repetition_that_less_input_may_cause_is_required(name, whole, part):
+    def results(text):
+        return {name: [ResultRecord.from_value(value) for value in text.split()]}
+
+    program = Program(lambda records: results(whole if len(records) == len(ORDERS) else part))
+    program.lines = program.lines[:10]
+    assert outcome(program, results(part)) == set()
+    assert outcome(program, results(part.replace("b b", "b"))) == {"lost"}
 
 
 # --- dead letters, and several outputs ------------------------------------------------------
