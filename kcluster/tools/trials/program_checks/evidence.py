@@ -164,6 +164,8 @@ class Evidence:
 
     @functools.cached_property
     def _changed_by_record(self) -> set[Fingerprint]:
+        if self.output.only_grows:
+            return set()
         return set(
             map(self.output.fingerprint, self.output.subtract(self.before, self.output.results))
         )

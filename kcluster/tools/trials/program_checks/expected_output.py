@@ -120,12 +120,11 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         results, or if many of them are equal anyway.
         """
         results = self.results_in(reference)
-        if self.is_in_database or self.has_rows or not self.has_distinct_results:
+        if not (self.only_grows and self.has_distinct_results):
             return results
-        surplus = self.subtract(results, self.results)
-        if self.without_equal(surplus, self.results):
+        if self.without_equal(results, self.results):
             return results
-        return self.subtract(results[::-1], surplus)[::-1]
+        return self.intersect(results, self.results)
 
     def for_part(self, reference: Results) -> ExpectedOutput:
         """Return this output with the results of a reference that had a part of the input."""
@@ -173,6 +172,11 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         """Whether later input changes results, and does not only add some."""
         return self.by_last_value or bool(self.trends)
 
+    @property
+    def only_grows(self) -> bool:
+        """Whether no input can change or delete a result, as in a topic of events."""
+        return not (self.has_rows or self.is_in_database)
+
     def has_less_input(self, result: ResultRecord, other: ResultRecord) -> bool:
         """Whether a number shows that `result` is an older version of its row than `other`."""
         return any(
@@ -219,6 +223,13 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True, dict=True):
             if counts[fields] < 0:
                 left.append(result)
         return left
+
+    def intersect(
+        self, results: list[ResultRecord], others: Iterable[ResultRecord]
+    ) -> list[ResultRecord]:
+        """Return the first copies of each result, at most as many as `others` have."""
+        surplus = self.subtract(results, others)
+        return self.subtract(reversed(results), surplus)[::-1]
 
     def without_equal(
         self, results: Iterable[ResultRecord], others: Iterable[ResultRecord]
@@ -342,6 +353,10 @@ def infer_expected_output(
     if has_keys and (by_last_value or not is_whole_comparable):
         lasts = [last_values(results) for results in references]
         last = replace(expected_output_from_runs(lasts, with_keys=True), by_last_value=True)
+        if not by_last_value and (events := _events_without_repetitions(last, references)):
+            return infer_expected_output(
+                name, events, by_last_value=False, may_have_order=may_have_order, ignored=ignored
+            )
         if _runs_agree(last, lasts) and (by_last_value or _is_aggregation(last, references)):
             return with_agreed_values(last, lasts)
     if by_last_value and not has_keys:
@@ -462,6 +477,21 @@ def _ordered_resources(output: ExpectedOutput, references: Runs) -> frozenset[st
         for resource, sequence in first.items()
         if all(other.get(resource) == sequence for other in others)
     )
+
+
+def _events_without_repetitions(last: ExpectedOutput, references: Runs) -> Runs:
+    """Return the references without the copies that only some of them have, if the results are
+    events: a key has several, and their values tell their inputs apart. Comparing last values would
+    miss the loss of an earlier event. Returns nothing unless the references differ only in copies.
+    """
+    common = functools.reduce(last.intersect, references)
+    has_copies = any(len(results) > len(common) for results in references)
+    if not has_copies or any(last.without_equal(results, common) for results in references):
+        return []
+    value_count = len(set(map(last.fingerprint_of_value, common)))
+    if value_count <= len(last.results) or value_count < DISTINCT * len(common):
+        return []
+    return [last.intersect(results, common) for results in references]
 
 
 def _is_aggregation(last: ExpectedOutput, references: Runs) -> bool:

@@ -143,6 +143,30 @@ def test_a_repetition_that_less_input_may_cause_is_required(name, whole, part):
     assert outcome(program, results(part.replace("b b", "b"))) == {"lost"}
 
 
+@pytest.mark.parametrize("copy_count", [1, 10])
+@pytest.mark.parametrize("repeating", [0, 1])
+def test_a_repetition_in_one_of_the_first_references_hides_no_loss(repeating, copy_count):
+    program = Program()
+    program.references[repeating].results = copies([*ORDERS[:copy_count], *ORDERS])
+    assert outcome(program, program.all_results) == set()
+    assert outcome(program, copies([ORDERS[0], *ORDERS])) == {"duplicates"}
+    for number in range(len(ORDERS)):
+        assert outcome(program, program.without(number)) == {"lost"}
+
+
+def test_a_copy_among_equal_results_is_no_row_that_the_single_record_should_have_deleted():
+    def statuses(*values):
+        return {"out": [ResultRecord.from_value(value) for value in values]}
+
+    before = ["high"] * 10 + ["low"] * 9
+    with_copy = ["high", *before]
+    program = Program(
+        lambda records: statuses(*before, "low") if ORDERS[-1] in records else statuses(*with_copy)
+    )
+    assert outcome(program, statuses(*with_copy, "low"), is_single=True) == {"duplicates"}
+    assert outcome(program, statuses(*before), is_single=True) == {"lost"}
+
+
 # --- dead letters, and several outputs ------------------------------------------------------
 
 
