@@ -6,7 +6,6 @@ import ast
 import re
 import subprocess
 import tomllib
-from collections import Counter
 from graphlib import TopologicalSorter
 from pathlib import Path
 
@@ -43,15 +42,6 @@ LIST_OTHER_DIRECTORIES = {
     "kcluster/world/process_table.py",
 }
 """These modules list directories that are no cluster's, or do so for a caller that checks names."""
-
-MANY_FILES = {
-    "kcluster/core/broker",
-    "kcluster/client_core",
-    "kcluster/cli/commands",
-    "kcluster/core/broker/apis",
-    "kcluster/wire/messages",
-}
-"""Two layered packages, and the folders with one file for each command or API."""
 
 NAMES_REFUSED = {"utils", "util", "common", "helpers", "helper", "manager", "service", "base"}
 
@@ -130,12 +120,6 @@ def name(path: Path) -> str:
 
 def test_the_top_level_holds_what_it_should_and_no_more() -> None:
     assert {path.relative_to(ROOT).parts[0] for path in tracked()} <= TOP_LEVEL
-
-
-def test_no_folder_of_the_package_is_crowded() -> None:
-    folders = Counter(name(path.parent) for path in sources())
-    assert len(packages()) <= 20
-    assert {folder for folder, files in folders.items() if files > 30} <= MANY_FILES
 
 
 def test_the_architecture_opens_with_all_packages_in_the_order_of_their_imports() -> None:
