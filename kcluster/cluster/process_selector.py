@@ -32,6 +32,7 @@ class ProcessSelector(msgspec.Struct, frozen=True, kw_only=True):
     follower_of: PartitionName | None = None
     """Selects one follower, which is in the ISR if possible."""
     random: bool = False
+    """Selects one of the brokers that no other field has selected, if any is left."""
     leader_of: PartitionName | None = None
     coordinator_of: str | None = None
     """Selects the group coordinator of this group, which need not exist."""
@@ -60,15 +61,16 @@ class ProcessSelector(msgspec.Struct, frozen=True, kw_only=True):
         if self.follower_of is not None:
             image = connections.metadata_image()
             ids.append(followers_of(self.follower_of, image, candidates, kind)[0])
-        if self.random:
-            if not candidates:
-                why = f"no broker of cluster {connections.control.name} is {kind}"
-                raise UsageError("there is no broker to choose at random", why, "kcluster status")
-            ids.append((rng or Random()).choice(candidates))
         if self.leader_of is not None:
             ids.append(leader_of(self.leader_of, connections.metadata_image()))
         if self.coordinator_of is not None:
             ids.append(_group_coordinator(self.coordinator_of, connections))
+        if self.random:
+            if not candidates:
+                why = f"no broker of cluster {connections.control.name} is {kind}"
+                raise UsageError("there is no broker to choose at random", why, "kcluster status")
+            if others := [id for id in candidates if id not in ids]:
+                ids.append((rng or Random()).choice(others))
         return list(dict.fromkeys(ids))
 
 

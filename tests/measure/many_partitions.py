@@ -208,7 +208,7 @@ def measure(load: CheckedLoad, steps: Steps, name: str) -> dict[str, object]:
         client.start()
     fences = Fences(steps.control.name)
     fences.start()
-    load.metrics.longest_gap_ns = 0
+    load.metrics.writer_waits._all.longest_ended_gap_ms = 0
     at = time.monotonic()
     step()
     took_s = time.monotonic() - at
@@ -218,7 +218,7 @@ def measure(load: CheckedLoad, steps: Steps, name: str) -> dict[str, object]:
     fences.end()
     figures = {
         "ms": round(took_s * 1000),
-        "writers_ms": round(load.metrics.longest_ack_gap_ns(time.monotonic_ns()) / 1e6),
+        "writers_ms": round(load.metrics.longest_gap_ms(time.monotonic_ns())),
         "clients_ms": round(max(client.longest_s for client in asking) * 1000),
         "fenced": fences.causes,
     }

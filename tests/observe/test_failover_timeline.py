@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.cli.commands.kill import format_step
+from kcluster.cli.reports.kills import format_step
 from kcluster.core import traces as t
 from kcluster.core.metadata import records as r
 from kcluster.observe.failover_timeline import Timeline

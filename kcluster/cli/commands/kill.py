@@ -6,7 +6,6 @@ It can repeat the kills, and write checked records meanwhile, like `kcluster loa
 from __future__ import annotations
 
 import contextlib
-import itertools
 import random
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -16,7 +15,7 @@ import typer
 from msgspec.structs import asdict
 
 from kcluster.basics.process_ids import COORDINATOR, process_id_for_json
-from kcluster.basics.wording import duration_text, format_duration, pluralize
+from kcluster.basics.wording import format_duration
 from kcluster.cli.framework import output
 from kcluster.cli.framework.broker_selectors import (
     SELECTORS,
@@ -41,11 +40,10 @@ from kcluster.cli.framework.parameters import flag, option
 from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.signal_handlers import catch_interrupts
 from kcluster.cli.framework.traits import traits
-from kcluster.cli.reports.process_change import ProcessChangeNotes
+from kcluster.cli.reports.kills import KillPrinter
 from kcluster.cli.reports.verdict import (
     as_json,
     exit_code,
-    print_text_report,
     rebuild_command_line,
     store_report,
 )
@@ -56,16 +54,12 @@ from kcluster.cluster.operations.kill import (
     KillResult,
     execute_plan,
     failover_steps,
-    has_reached_stage,
     summarize_stages,
     time_to_stage_ms,
 )
-from kcluster.cluster.operations.leader_ahead import LeaderAheadResult
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, InvalidInput
-from kcluster.observe.failover_timeline import FailoverStep, Timeline
 from kcluster.supervisor_client.find import running_cluster
-from kcluster.supervisor_client.process_commands import process_names
 
 if TYPE_CHECKING:
     from kcluster.tools.chaos.reports.report import LoadReport
@@ -120,7 +114,9 @@ def kill_broker(
     ),
     timeout: str | None = option(
         "--timeout TIME",
-        "Longest time to wait. Default: 30s, plus the broker's session after a silent kill.",
+        "Longest time to wait for each step of --wait. Default: 30s, plus the broker's session"
+        " after a silent kill. It also limits how long --check waits after the last restart;"
+        " default there: 60s.",
     ),
     times: int = option(
         "--times N", "Number of kills. The brokers are selected again for each kill.", 1, min=1
@@ -128,7 +124,8 @@ def kill_broker(
     interval: str = option("--interval TIME", "Shortest time from one kill to the next.", "5s"),
     check: bool = flag(
         "--check",
-        "Write and read records during the kills, and report lost ones, as kcluster load does.",
+        "Write and read records in the topic load until the outage is over, and report lost ones."
+        " With -o wide, the report has all figures of kcluster load.",
     ),
     seed: int | None = option("--seed SEED", "Make --random choose the same brokers as before."),
     output_format: OutputFormat = Format.TABLE,
@@ -138,7 +135,8 @@ def kill_broker(
     The command says on standard error who leads the partitions now, and which requests they refuse.
     A killed process stays down until you start it, or until the time of --restart-after has
     passed. The exit code is 124 when the step that --wait names is not reached in time. It is 11
-    when --check finds lost, duplicated or reordered records, whatever else has failed.
+    when --check finds lost, duplicated or reordered records, whatever else has failed. It is 10
+    when the check is incomplete, because a broker stays down or is not in sync again in time.
 
     After a silent kill, the broker cannot register again until its session has ended. A restart of
     the coordinator begins that session anew; a restart of the cluster or a restored snapshot ends
@@ -171,6 +169,7 @@ def kill_broker(
         is_silent=silent,
         restart_after_ms=optional_ms(restart_after),
         until=wait,
+        awaits_silent_failover=check,
         timeout_ms=optional_ms(timeout),
         times=times,
         interval_ms=parse_duration_ms(interval),
@@ -178,41 +177,44 @@ def kill_broker(
     recorded = running_cluster(cluster)
     unnoticed_ms = plan.detection_delay_ms(recorded)
     has_summary = check or times > 1
-    if check and unnoticed_ms and plan.until == "none":
-        plan.until = "elected"  # The load would end before the failover.
     if has_summary and plan.seed is not None:
         output.note(f"to choose the same brokers again: --seed {plan.seed}")
     with (
         ProcessConnections.for_cluster(cluster) as connections,
         _watch_for_interrupt(has_summary or plan.until != "none") as is_over,
     ):
-        on_step = (lambda _: None) if is_json else _make_step_printer(plan, has_summary=has_summary)
-        kill = partial(execute_plan, connections, recorded, plan, on_step, is_over)
+        printer = KillPrinter(connections, plan, output_format, has_check=check)
+        kill = partial(
+            execute_plan,
+            connections,
+            recorded,
+            plan,
+            on_step=printer.on_step,
+            should_stop=is_over,
+            before_kill=printer.before_kill,
+        )
         report = None
-        notes = None if has_summary or pause_followers else ProcessChangeNotes(connections)
         if check:
-            from kcluster.tools.chaos.kill_under_load import kill_under_load
+            from kcluster.tools.chaos.kill_under_load import KillCheck
 
             command = rebuild_command_line(context, **({"seed": seed} if random_one else {}))
-            result, report = kill_under_load(
-                cluster=cluster,
-                is_followed_by_restart=plan.is_followed_by_restart(recorded),
-                kill=kill,
-                on_note=output.note,
-                is_over=is_over,
+            kill_check = KillCheck(
+                connections,
+                recorded,
+                plan,
                 command=command,
+                on_note=output.note,
+                is_interrupted=is_over,
             )
+            result, report = kill_check.run(kill)
             report = store_report(report, cluster, command)
         else:
             result = kill()
-        if notes is not None and result.timelines and not result.error:
-            notes.print(list(result.timelines[0].victims), back_after_ms=plan.restart_after_ms)
-    has_kills = result.timelines or check
-    view = partial(_print_summary, plan, result, report) if has_summary and has_kills else None
+        printer.print_report(result, report)
     if result.ahead is not None:
-        display(output_format, view, **asdict(result.ahead))
-    elif has_kills:
-        display(output_format, view, **_result_json(plan, result, report, recorded.first_id))
+        display(output_format, None, **asdict(result.ahead))
+    elif result.timelines or check:
+        display(output_format, None, **_result_json(plan, result, report, recorded.first_id))
     victims = [id for timeline in result.timelines for id in timeline.victims]
     if any(id != COORDINATOR for id in victims) and not result.error and plan.signal == "KILL":
         _note_kafka_failover_time(plan, unnoticed_ms)
@@ -231,28 +233,6 @@ def _note_kafka_failover_time(plan: KillPlan, session_ms: int) -> None:
         )
 
 
-def _make_step_printer(
-    plan: KillPlan, *, has_summary: bool
-) -> Callable[[Timeline | LeaderAheadResult], None]:
-    """Return a function that prints each kill: in one line with `has_summary`, and otherwise with a
-    line for each step."""
-    numbers = itertools.count(1)
-    printed: list[str] = []
-
-    def print_step(step: Timeline | LeaderAheadResult) -> None:
-        if isinstance(step, LeaderAheadResult):
-            lines = step.report_lines[len(printed) :]
-            printed.extend(lines)
-        elif has_summary:
-            lines = [_format_kill(next(numbers), plan, step)]
-        else:
-            lines = list(map(format_step, step.steps()))
-        for line in lines:
-            output.print_line(line)
-
-    return print_step
-
-
 def _exit_code(result: KillResult, report: LoadReport | None) -> int:
     """Return the exit code of the run, or raise its error. Lost records take precedence over other
     errors."""
@@ -263,18 +243,6 @@ def _exit_code(result: KillResult, report: LoadReport | None) -> int:
             raise result.error
         output.print_error(result.error)
     return EXIT_INTERRUPTED if result.is_interrupted and not has_failed_check else check_code
-
-
-def _print_summary(plan: KillPlan, result: KillResult, report: LoadReport | None) -> None:
-    seed = "" if plan.seed is None else f", --seed {plan.seed}"
-    of = f" of {plan.times}" if len(result.timelines) < plan.times else ""
-    noun = "kills" if plan.times > 1 else "kill"
-    output.print_line(f"{len(result.timelines)}{of} {noun}{seed}")
-    for name, spread in summarize_stages(result.timelines).items():
-        times = f"p50 {spread.p50_ms:>8,.1f} ms   worst {spread.worst_ms:>8,.1f} ms"
-        output.print_line(f"  {name.replace('_', ' '):<12} {times}")
-    if report is not None:
-        print_text_report(report)
 
 
 def _result_json(
@@ -312,51 +280,3 @@ def _watch_for_interrupt(has_report: bool) -> Iterator[Callable[[], bool]]:
 
     with catch_interrupts() as interrupted:
         yield interrupted.is_set
-
-
-# --- texts of the steps ---------------------------------------------------------------------
-
-
-def _format_kill(number: int, plan: KillPlan, timeline: Timeline) -> str:
-    width = len(str(plan.times))
-    parts = [f"kill {number:>{width}} of {plan.times}  {process_names(list(timeline.victims))}"]
-    for step in STEPS:
-        ms = time_to_stage_ms(timeline, step)
-        if ms is not None:
-            parts.append(f"{step.replace('_', ' ')} {ms:,.1f} ms")
-    if not has_reached_stage(timeline, plan.until):
-        parts.append(f"last step: {timeline.describe_stage()}")
-    return "  ".join(parts)
-
-
-def format_step(step: FailoverStep) -> str:
-    """Return the line for one failover step: the time since the signal, the process, and the
-    event."""
-    late = "   (its event was missed; this is the time of the next check)" if step.is_late else ""
-    return f"{step.ms:>9,.1f} ms  {process_names([step.id]):<16} {_describe_step(step)}{late}"
-
-
-def _describe_step(step: FailoverStep) -> str:
-    count = pluralize(step.partitions or 0, "partition")
-    after = ""
-    if step.first_ms is not None and step.first_ms != step.ms:
-        after = f", the first after {step.first_ms:,.1f} ms, the last {step.partition}"
-    match step.event:
-        case "died" if step.is_silent:
-            return "died silently"
-        case "detected" if step.no_heartbeat_ms is not None:
-            waited = duration_text(step.no_heartbeat_ms)
-            return f"detected: fenced after {waited} without a heartbeat"
-        case "detected":
-            return "detected: fenced"
-        case "elected" if not step.partitions:
-            return "elected: it led no partition"
-        case "elected":
-            return f"elected: leaders for the {count} that it led{after}"
-        case "first_write":
-            return f"first write after the election: {step.partition}"
-        case "registered":
-            return "registered again"
-        case "in_sync":
-            return f"back in the ISR of {count}{after}"
-    return step.event

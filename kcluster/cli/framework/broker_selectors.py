@@ -23,7 +23,8 @@ Coordinator = Annotated[
 ]
 All = Annotated[bool, shared_option("--all", "Apply the command to all brokers.")]
 RandomOne = Annotated[
-    bool, shared_option("--random", "Apply the command to a broker that is chosen at random.")
+    bool,
+    shared_option("--random", "Apply the command to a random broker that is not selected yet."),
 ]
 LeaderOf = Annotated[
     str | None,

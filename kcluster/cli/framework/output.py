@@ -144,13 +144,18 @@ def success(text: str) -> None:
     _write_note(f"{_verdict_mark('ok', sys.stderr)} {printable(make_hints_runnable(text))}")
 
 
+def print_marked_line(verdict: str, text: str) -> None:
+    """Print a line of the result that begins with the mark of `verdict`: ok, warning or wrong."""
+    sys.stdout.write(f"{_verdict_mark(verdict, sys.stdout)} ")
+    print_line(text)
+
+
 def print_check(verdict: str, subject: str, text: str, hint: str = "") -> None:
     """Print the result of one check.
 
     `verdict` is ok, warning or wrong. `hint` says what to do about it, in a second line.
     """
-    sys.stdout.write(f"{_verdict_mark(verdict, sys.stdout)} ")
-    print_line(f"{printable(subject):<13} {text}")
+    print_marked_line(verdict, f"{printable(subject):<13} {text}")
     if hint:
         print_line(f"  {'':<13} try: {make_hints_runnable(hint)}")
 

@@ -37,6 +37,11 @@ class ProcessChangeNotes:
 
     def __init__(self, connections: ProcessConnections) -> None:
         self._connections = connections
+        self._first_ms = clock.wall_ms()
+        self.begin_change()
+
+    def begin_change(self) -> None:
+        """Read the state with which the next `describe_change` compares."""
         self._before = self._read_state()
         self._begun_ms = clock.wall_ms()
 
@@ -44,23 +49,36 @@ class ProcessChangeNotes:
         """Print what has changed since the command was sent to the processes `ids`.
 
         `back_after_ms` says when the supervisor starts or resumes them."""
+        for line in (*self.describe_change(ids), *self.describe_state(ids, back_after_ms)):
+            output.note(line)
+
+    def describe_change(self, ids: Sequence[int]) -> list[str]:
+        """Return the lines about the leaders and ISRs that have changed since `begin_change`, or
+        since the last call."""
         before = self._before
         after = None if before is None else self._await_change(ids)
         if before is None or after is None:
-            return
+            return []
         clock.sleep(JOURNAL_S)
         lines = [
             *change_texts.describe_change(before, after, self._elected_ms(before, ids)),
             *change_texts.describe_catching_up(after, ids),
         ]
-        for line in lines:
-            output.note(line)
-        with contextlib.suppress(UsageError):
+        self._before = after
+        self._begun_ms = after.at_ms
+        return lines
+
+    def describe_state(self, ids: Sequence[int], back_after_ms: int | None) -> list[str]:
+        """Return the lines about what clients can do now, and how the processes `ids` come back."""
+        if self._before is None:
+            return []
+        try:
             snapshot = self._connections.snapshot()
-            for line in _describe_state(snapshot, ids, back_after_ms):
-                output.note(line)
-            for text, hint in describe_possible_loss(snapshot, since_ms=self._begun_ms):
-                output.note(f"warning: {text}: {hint}")
+        except UsageError:
+            return []
+        losses = describe_possible_loss(snapshot, since_ms=self._first_ms)
+        warnings = [f"warning: {text}: {hint}" for text, hint in losses]
+        return [*_describe_state(snapshot, ids, back_after_ms), *warnings]
 
     def _elected_ms(self, before: ClusterSnapshot, ids: Sequence[int]) -> float | None:
         """Return after how long the last partition that these brokers led had a new leader, as the

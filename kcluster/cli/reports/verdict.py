@@ -108,6 +108,18 @@ def exit_code(report: LoadReport) -> int:
 def print_text_report(report: LoadReport) -> None:
     from kcluster.tools.chaos.reports import wording
 
+    _print_figures(report)
+    print_findings(report)
+    whole = [replica for replica in report.replicas if not replica.problem]
+    replicas = f"{len(whole)} of {pluralize(len(report.replicas), 'replica')}"
+    output.print_line(
+        f"{replicas} read to their high watermark; {wording.verdict_sentence(report)}"
+    )
+
+
+def _print_figures(report: LoadReport) -> None:
+    from kcluster.tools.chaos.reports import wording
+
     if struck := wording.fault_count_sentence(report):
         output.print_line(f"warning: {struck}" if wording.few_faults_warning(report) else struck)
     load = report.load
@@ -148,6 +160,12 @@ def print_text_report(report: LoadReport) -> None:
         output.print_line(f"share group {load.group}:")
         for name, count, note in wording.share_outcome_rows(report.share):
             output.print_line(f"    {name} {count:,}: {note}")
+
+
+def print_findings(report: LoadReport) -> None:
+    """Print the errors of the writers, the counts and places of anomalies, and the notes."""
+    from kcluster.tools.chaos.reports import wording
+
     for error, count in sorted(report.errors.items()):
         output.print_line(f"failed with {error}: {count:,}")
     output.print_line(
@@ -171,8 +189,3 @@ def print_text_report(report: LoadReport) -> None:
             output.print_line(note)
         else:
             output.note(note)
-    whole = [replica for replica in report.replicas if not replica.problem]
-    replicas = f"{len(whole)} of {pluralize(len(report.replicas), 'replica')}"
-    output.print_line(
-        f"{replicas} read to their high watermark; {wording.verdict_sentence(report)}"
-    )

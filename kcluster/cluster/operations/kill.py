@@ -9,7 +9,6 @@ import random
 import signal
 import statistics
 from collections.abc import Callable, Iterator, Sequence
-from functools import partial
 from typing import Final
 
 import msgspec
@@ -40,6 +39,9 @@ RESTART_MS: Final = 1_000
 TIMEOUT_MS: Final = 30_000
 """The default timeout. After a silent kill, the broker's session is added to it."""
 
+ELECTION_MS: Final = 3_000
+"""An election that has not come this long after a broker's session has ended needs a restart."""
+
 EXAMPLE: Final = "kcluster kill-broker 2"
 LEADER_EXAMPLE: Final = "kcluster kill-broker --leader-of orders-0"
 
@@ -63,6 +65,9 @@ class KillPlan(msgspec.Struct, kw_only=True):
     restart_after_ms: int | None = None
     until: str = "none"
     """Stage to wait for after each kill: "none", or a stage of a timeline."""
+    awaits_silent_failover: bool = False
+    """Whether a silent kill is followed to its election although `until` is "none". It is no error
+    if that election does not come."""
     timeout_ms: int | None = None
     times: int = 1
     interval_ms: int = 5_000
@@ -138,15 +143,18 @@ def execute_plan(
     plan: KillPlan,
     on_step: Callable[[Timeline | LeaderAheadResult], None] = lambda _: None,
     should_stop: Callable[[], bool] = lambda: False,
+    before_kill: Callable[[], None] = lambda: None,
 ) -> KillResult:
     """Carry out the kills of the plan.
 
     `on_step` gets the timeline of each kill, or each step with `pauses_followers`. `should_stop`
-    says whether the caller wants no more kills."""
+    says whether the caller wants no more kills. `before_kill` is called before each kill that
+    has a timeline."""
     result = KillResult()
     timeout_ms = plan.timeout_ms
+    unnoticed_ms = plan.detection_delay_ms(cluster_file)
     if timeout_ms is None:
-        timeout_ms = TIMEOUT_MS + plan.detection_delay_ms(cluster_file)
+        timeout_ms = TIMEOUT_MS + unnoticed_ms
     try:
         if plan.pauses_followers and plan.selector.leader_of is not None:
             result.ahead = kill_leader_ahead_of_isr(
@@ -166,8 +174,26 @@ def execute_plan(
             runner = FailoverRunner(
                 connections.control, event_client, connections.bus_client, should_stop
             )
-            choose = partial(plan.selector.resolve, connections, ALIVE, random.Random(plan.seed))
-            for timeline in _repeat_kills(plan, timeout_ms, runner, choose, should_stop):
+            rng = random.Random(plan.seed)
+            stage = plan.until
+            stage_ms = timeout_ms
+            if stage == "none" and unnoticed_ms and plan.awaits_silent_failover:
+                stage = "elected"
+                stage_ms = min(timeout_ms, unnoticed_ms + ELECTION_MS)
+
+            def kill_once() -> Timeline:
+                before_kill()
+                command = c.Kill(
+                    plan.selector.resolve(connections, ALIVE, rng),
+                    signal.Signals[f"SIG{plan.signal}"].value,
+                    plan.restart_after_ms,
+                    timeout_ms,
+                    plan.loses_power,
+                    is_silent=plan.is_silent,
+                )
+                return runner.kill_and_follow(command, stage, stage_ms)
+
+            for timeline in _repeat_kills(plan, runner, kill_once, should_stop):
                 result.timelines.append(timeline)
                 on_step(timeline)
                 if not has_reached_stage(timeline, plan.until) and not should_stop():
@@ -184,9 +210,8 @@ def execute_plan(
 
 def _repeat_kills(
     plan: KillPlan,
-    timeout_ms: int,
     runner: FailoverRunner,
-    choose_victims: Callable[[], list[int]],
+    kill_once: Callable[[], Timeline],
     should_stop: Callable[[], bool] = lambda: False,
 ) -> Iterator[Timeline]:
     """Kill as often as the plan says, and yield the timeline of each kill when its stage is
@@ -195,15 +220,7 @@ def _repeat_kills(
         if should_stop():
             return
         started_s = clock.monotonic()
-        command = c.Kill(
-            choose_victims(),
-            signal.Signals[f"SIG{plan.signal}"].value,
-            plan.restart_after_ms,
-            timeout_ms,
-            plan.loses_power,
-            is_silent=plan.is_silent,
-        )
-        timeline = runner.kill_and_follow(command, plan.until, timeout_ms)
+        timeline = kill_once()
         yield timeline
         if not has_reached_stage(timeline, plan.until) or number + 1 == plan.times:
             return

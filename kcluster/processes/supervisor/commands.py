@@ -170,6 +170,7 @@ class CommandHandler:
                         fault.number for fault in supervisor.faults.disabling_faults(id)
                     ],
                     drops_clients=supervisor.faults.drops_clients(id),
+                    comes_back=supervisor.comes_back(id),
                 )
             )
         return c.Description(

@@ -4,5 +4,6 @@ load/            writes and reads the records, and stores what happened to each:
 scenarios/       runs a file of timed faults while a load and a program of the user run
 load_checks/     finds lost, duplicated and reordered records, and their causes
 reports/         the verdict as a value, as text, as JUnit XML and as HTML
-kill_under_load  runs a load during the kills of `kill-broker --check`
+kill_under_load  runs a load through the kills of `kill-broker --check`
+recovery_outlook says how far a cluster will recover without a command
 """

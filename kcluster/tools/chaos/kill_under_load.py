@@ -1,4 +1,9 @@
-"""Writes and reads checked records during the kills of `kcluster kill-broker --check`."""
+"""Writes and reads checked records through the kills of `kcluster kill-broker --check`.
+
+    first records --> kills --> restarts --> full ISRs --> records for a moment --> check
+
+The check leaves out each step that cannot come, as `recovery_outlook.py` says.
+"""
 
 from __future__ import annotations
 
@@ -6,39 +11,185 @@ from collections.abc import Callable
 from typing import Final
 
 from kcluster.basics import clock
-from kcluster.cluster.operations.kill import KillResult
+from kcluster.basics.process_ids import COORDINATOR
+from kcluster.basics.wording import broker_names, format_duration
+from kcluster.cluster.operations.kill import KillPlan, KillResult
+from kcluster.cluster.process_connections import ProcessConnections
+from kcluster.core.metadata.image import ClusterImage
+from kcluster.errors import UsageError
+from kcluster.observe.build_status import build_snapshot, request_metadata_image
+from kcluster.observe.diagnosis.availability import partition_names
+from kcluster.observe.diagnosis.problems import steps_for_processes
+from kcluster.observe.diagnosis.texts import format_steps
+from kcluster.supervisor_client.cluster_file import ClusterFile
 from kcluster.supervisor_client.process_commands import process_names
-from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan
+from kcluster.tools.chaos.load.load import BROKEN_SETTLE_S, CheckedLoad, LoadPlan
+from kcluster.tools.chaos.recovery_outlook import RecoveryOutlook, foresee_recovery
 from kcluster.tools.chaos.reports.report import LoadReport
 
-FIRST_RECORD_S: Final = 10.0
-"""The longest wait for the first acknowledged record of the load."""
+LOAD: Final = LoadPlan(duration_s=None)
+
+FIRST_RECORDS_S: Final = 10.0
+"""The longest wait until each partition has acknowledged a record, before the first kill."""
+
+MOMENT_S: Final = 1.0
+"""How long the load goes on when the outage is over."""
+
 POLL_S: Final = 0.02
+OUTLOOK_S: Final = 0.2
+"""The time between two readings of the cluster's state."""
+
+NOTE_S: Final = 2.0
+"""After this time, the check says what it waits for."""
 
 
-def kill_under_load(
-    cluster: str,
-    is_followed_by_restart: bool,
-    kill: Callable[[], KillResult],
-    on_note: Callable[[str], None],
-    is_over: Callable[[], bool],
-    command: str,
-) -> tuple[KillResult, LoadReport]:
-    """Call `kill`, which kills brokers as planned, while a load writes and reads records. Return
-    its result and the load's report. `command` is the command line that repeats the run.
+class KillCheck:
+    def __init__(
+        self,
+        connections: ProcessConnections,
+        cluster_file: ClusterFile,
+        plan: KillPlan,
+        *,
+        command: str,
+        on_note: Callable[[str], None],
+        is_interrupted: Callable[[], bool],
+    ) -> None:
+        """`command` is the command line that repeats the run."""
+        self._connections = connections
+        self._plan = plan
+        self._is_followed_by_restart = plan.is_followed_by_restart(cluster_file)
+        self._on_note = on_note
+        self._is_interrupted = is_interrupted
+        self._load = CheckedLoad(LOAD, cluster_file.name, command)
+        self._timeout_ms = int(LOAD.settle_s * 1000) if plan.timeout_ms is None else plan.timeout_ms
+        self._deadline_s = 0.0
+        self._victims: set[int] = set()
+        self._image: ClusterImage | None = None
 
-    With `is_followed_by_restart`, the check waits until the killed brokers are back in sync."""
-    load = CheckedLoad(LoadPlan(duration_s=None), cluster, command)
-    load.prepare()
-    load.start()
-    clock.wait_until(lambda: load.take_figures().acknowledged or is_over(), FIRST_RECORD_S, POLL_S)
-    result = kill()
-    load.stop_writing()
-    on_note("writing has ended; waiting for acknowledgements and until all replicas are in sync")
-    killed = {id for timeline in result.timelines for id in timeline.victims if id >= 0}
-    down = [] if is_followed_by_restart else sorted(killed)
-    if down:
-        load.notes.append(f"{process_names(down)} stayed down; try --restart-after 1s")
-    load.stop_and_drain(down)
-    on_note("reading every replica to look for lost records")
-    return result, load.check_and_report()
+    def run(self, kill: Callable[[], KillResult]) -> tuple[KillResult, LoadReport]:
+        """Call `kill`, which kills brokers as planned, while a load writes and reads records.
+        Return its result and the load's report. Raises UsageError if the load cannot begin."""
+        load = self._load
+        self._on_note(f"the check writes and reads only its own topic, {LOAD.topic}")
+        self._read_outlook()
+        if self._outlook.unwritable:
+            self._note_unwritable_partitions()
+            load.give_up_on_recovery()
+        load.prepare()
+        self._read_outlook()  # The topic may be new.
+        load.start()
+        self._await_records(load.count_sends(), FIRST_RECORDS_S)
+        result = kill()
+        self._victims = {id for timeline in result.timelines for id in timeline.victims}
+        try:
+            reason = self._write_through_outage(result)
+        except UsageError as error:
+            reason = f"the state of the cluster could not be read: {error.what}"
+        result.is_interrupted = self._is_interrupted()
+        self._note_down_brokers()
+        if reason:
+            load.mark_incomplete(reason)
+        if reason or self._outlook.unwritable:
+            load.give_up_on_recovery()
+        else:
+            load.limit_waits(max(self._deadline_s - clock.monotonic(), BROKEN_SETTLE_S))
+        load.stop_and_drain(self._outlook.down_brokers)
+        return result, load.check_and_report()
+
+    def _write_through_outage(self, result: KillResult) -> str:
+        """Wait until the outage is over, as far as it will ever be. Return why the load has not
+        tested it to its end, or ""."""
+        self._read_outlook()
+        if not result.timelines:
+            return "no process was killed"
+        if not self._is_topic_affected:
+            names = broker_names(self._victims)
+            how = f"to let the check create it anew: kcluster topic delete {LOAD.topic}"
+            return f"topic {LOAD.topic} has no replica on {names}; {how}"
+        exits_ns = [victim.died for victim in result.timelines[-1].victims.values()]
+        if not all(exits_ns):
+            return f"a process did not exit within {format_duration(self._timeout_ms)}"
+        restart_s = max(exits_ns) / 1e9 + (self._plan.restart_after_ms or 0) / 1000
+        self._deadline_s = restart_s + self._timeout_ms / 1000
+        if self._outlook.unwritable:
+            self._note_unwritable_partitions()
+        if awaited := self._await_recovery():
+            if self._is_interrupted():
+                return f"the check was interrupted while it waited for {awaited}"
+            limit = format_duration(self._timeout_ms)
+            return f"the check waited {limit} for {awaited}; a longer --timeout may help"
+        clock.wait_until(self._is_interrupted, MOMENT_S, POLL_S)
+        return ""
+
+    def _await_recovery(self) -> str:
+        """Wait for the restarts, the ISRs and new acknowledgements. Return what has not come in
+        time, or ""."""
+        note_s = clock.monotonic() + NOTE_S
+        noted = ""
+        sends = None
+        while True:
+            if self._outlook.awaiting_restart & self._victims:
+                # Under --restart always, only the supervisor knows when the restart is due.
+                now_s = clock.monotonic()
+                self._deadline_s = max(self._deadline_s, now_s + self._timeout_ms / 1000)
+            if awaited := self._outlook.awaited:
+                sends = None
+            else:
+                sends = sends or self._load.count_sends()
+                awaited = self._await_records(sends, BROKEN_SETTLE_S)
+            if not awaited or self._is_interrupted() or clock.monotonic() > self._deadline_s:
+                return awaited
+            if awaited != noted and clock.monotonic() > note_s:
+                self._on_note(f"the check goes on writing, and waits for {awaited}")
+                noted = awaited
+                note_s = clock.monotonic() + NOTE_S
+            clock.sleep(OUTLOOK_S)
+            self._read_outlook()
+
+    def _await_records(self, sends: list[int], timeout_s: float) -> str:
+        """Wait until each partition that can take writes has acknowledged a record that is newer
+        than `sends`. Return what has not come in time, or ""."""
+
+        def has_all() -> bool:
+            return self._outlook.writable <= self._load.acknowledged_partitions(sends)
+
+        clock.wait_until(lambda: has_all() or self._is_interrupted(), timeout_s, POLL_S)
+        return "" if has_all() else f"each partition of {LOAD.topic} to acknowledge records"
+
+    def _read_outlook(self) -> None:
+        """Read the state of the cluster. Raises UsageError if the supervisor does not respond."""
+        description = self._connections.control.describe()
+        states = [info.state for info in description.processes]
+        image = request_metadata_image(self._connections.bus_client, states)
+        self._image = image or self._image  # While no process runs, the metadata does not change.
+        self._snapshot = build_snapshot(description, self._image, reports={})
+        restarted = self._victims if self._is_followed_by_restart else ()
+        self._outlook: RecoveryOutlook = foresee_recovery(
+            description, self._snapshot, LOAD.topic, restarted
+        )
+
+    @property
+    def _is_topic_affected(self) -> bool:
+        """Whether the kills can affect the load, whose topic may be older than a killed broker."""
+        return COORDINATOR in self._victims or any(
+            replica.broker in self._victims
+            for partition in self._snapshot.partitions
+            if partition.topic == LOAD.topic
+            for replica in partition.replicas
+        )
+
+    def _note_unwritable_partitions(self) -> None:
+        names = partition_names(self._outlook.unwritable)
+        steps = format_steps(steps_for_processes(self._snapshot, self._outlook.down))
+        self._on_note(
+            f"nothing will bring back enough replicas of {names}, so the check does not wait for"
+            f" them; to bring them back: {steps or 'kcluster repair'}"
+        )
+
+    def _note_down_brokers(self) -> None:
+        down = self._outlook.down_brokers
+        killed = [id for id in down if id in self._victims and not self._is_followed_by_restart]
+        if killed:
+            self._load.notes.append(f"{process_names(killed)} stayed down; try --restart-after 1s")
+        if others := [id for id in down if id not in killed]:
+            self._load.notes.append(f"{process_names(others)} stayed down")

@@ -336,6 +336,9 @@ class ProcessInfo(msgspec.Struct, frozen=True):
     coordinator."""
     drops_clients: bool = False
     """Whether a fault keeps all its responses from clients."""
+    comes_back: bool | None = None
+    """Whether the process runs, or will run without a command. None if an earlier release has
+    started the cluster."""
 
 
 class RegistryStatus(msgspec.Struct, frozen=True):

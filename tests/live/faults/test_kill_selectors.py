@@ -15,11 +15,11 @@ import psutil
 import pytest
 
 from kcluster import Cluster
-from kcluster.basics.wording import broker_names
 from kcluster.cli import main
 from kcluster.cli.framework.broker_selectors import SELECTORS
 from kcluster.cluster.spec import CHOICES
 from kcluster.observe.failover import FailoverRunner
+from kcluster.supervisor_client.process_commands import process_names
 from tests.support.live import killing
 from tests.support.waiting import wait_until
 
@@ -80,12 +80,15 @@ class ExpectedKill:
             "ids": {2},
             "coordinator": {COORDINATOR},
             "all": set(BROKERS),
-            "random_one": {rng.choice(BROKERS)},  # A seed has this meaning in each release.
+            "random_one": set(),
             "leader_of": {partition.leader_id},
             "followers_of": set(partition.replica_nodes) - {partition.leader_id},
             "coordinator_of": {group_coordinator},
         }
         self.ids = {id for name in selectors for id in selected[name]}
+        others = [id for id in BROKERS if id not in self.ids]
+        if "random_one" in selectors and others:
+            self.ids.add(rng.choice(others))  # A seed has this meaning in each release.
         self.processes = processes_of(cluster)
 
     def verify(self, cluster: Cluster, *, comes_back: bool) -> None:
@@ -100,6 +103,7 @@ class ExpectedKill:
     [
         Case(("followers_of",), "--times 2", "no"),
         Case(("coordinator_of",), "--check", "always"),
+        pytest.param(Case(("followers_of", "random_one"), "", "no"), marks=pytest.mark.extended),
         pytest.param(Case(("ids",), "--check --signal TERM", "always"), marks=pytest.mark.extended),
         *(pytest.param(case, marks=pytest.mark.long, id=f"sweep {case}") for case in sweep()),
     ],
@@ -110,11 +114,6 @@ def test_the_selected_processes_die_and_the_report_says_so(
 ) -> None:
     words = " ".join([*(WORDS[name] for name in case.selectors), case.options]).split()
     comes_back = case.policy == "always" and "TERM" not in words
-    is_one_process = len(case.selectors) == 1 and case.selectors[0] not in ("all", "followers_of")
-    if "--check" in words and not comes_back and not is_one_process:
-        # Without several processes, the check would wait for minutes before it gives up.
-        words += ["--restart-after", "100ms"]
-        comes_back = True
     config = {"auto.leader.rebalance.enable": "false", "offsets.topic.num.partitions": "1"}
     with Cluster(brokers=len(BROKERS), restart=case.policy, config=config) as cluster:
         cluster.topic("orders", num_partitions=1, replication_factor=3)
@@ -145,7 +144,7 @@ def test_the_selected_processes_die_and_the_report_says_so(
     notes = report["check"]["notes"] if "--check" in words else []
     down = sorted(kills[-1].ids - {COORDINATOR})
     if "--check" in words and down and not comes_back:
-        assert f"{broker_names(down)} stayed down; try --restart-after 1s" in notes
+        assert f"{process_names(down)} stayed down; try --restart-after 1s" in notes
         assert code == EXIT_INCOMPLETE, (notes, err)
     else:
         assert not [note for note in notes if "stayed down" in note]

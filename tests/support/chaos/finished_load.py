@@ -119,7 +119,7 @@ class MadeUpLoad:
             self.write_files()
         metrics = LoadMetrics(len(PARTITIONS))
         metrics.begun_ms = NOON_MS
-        metrics.count_sent(sum(map(len, self.streams)))
+        metrics.sent = metrics.acknowledged = sum(map(len, self.streams))
         settings = msgspec.structs.replace(
             small().load, topic=TOPIC, acks=self.plan.acks, is_idempotent=self.plan.is_idempotent
         )

@@ -38,6 +38,8 @@ class ScriptedLoad(MadeUpLoad):
         """What the first Metadata responses describe, one entry for each. Then `ends` follows."""
         self.silent_partitions: set[int] = set()
         """The partitions whose leaders do not answer ListOffsets."""
+        self.without_high_watermark: set[int] = set()
+        """The partitions whose leaders name only their log start offset."""
         self.crashing: set[str] = set()
         """The names of the threads that crash while they end."""
         self.hanging: set[str] = set()
@@ -88,7 +90,10 @@ class ScriptedLoad(MadeUpLoad):
 
     def _offset_bounds(self, admin: _Admin, states: object) -> dict[int, tuple[int, int]]:
         return {
-            index: (end.log_start_offset, end.high_watermark)
+            index: (
+                end.log_start_offset,
+                -1 if index in self.without_high_watermark else end.high_watermark,
+            )
             for index, end in enumerate(self._described)
             if end.leader >= 0 and index not in self.silent_partitions
         }
@@ -100,7 +105,7 @@ class ScriptedLoad(MadeUpLoad):
         if isinstance(thread, LoadReader):
             self._receive_records(thread)
         else:
-            thread.metrics.count_sent(sum(map(len, self.streams)))
+            thread.metrics.sent = sum(map(len, self.streams))
 
     def _receive_records(self, reader: LoadReader) -> None:
         is_new_consumer = reader.metrics.acknowledged > 0

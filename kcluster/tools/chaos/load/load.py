@@ -17,12 +17,13 @@ import contextlib
 import os
 import threading
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics import clock
 from kcluster.basics.clock import wall_ms
+from kcluster.basics.wording import join_truncated
 from kcluster.client.admin import Admin, connect_admin
 from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core.producer import ProducerSettings
@@ -33,7 +34,7 @@ from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
 from kcluster.tools.chaos.load.plan import LoadPlan
 from kcluster.tools.chaos.load.reader import LoadReader
 from kcluster.tools.chaos.load.record_generator import RecordGenerator
-from kcluster.tools.chaos.load.send_outcomes import LoadMetrics, SentRecords
+from kcluster.tools.chaos.load.send_outcomes import OK, LoadMetrics, SentRecords
 from kcluster.tools.chaos.load.status_files import LoadPhase, LoadStatusPublisher
 from kcluster.tools.chaos.load.topic import AGAIN_S, LoadTopic
 from kcluster.tools.chaos.load.transaction_writer import TransactionWriter
@@ -54,8 +55,19 @@ SENDS_MAX: Final = 5_000_000
 READY_S: Final = 15.0
 """How long to wait until the readers have their partitions, before writing begins."""
 
+NAMED_MAX: Final = 3
+"""How many partitions a note names."""
+
 READINGS_MAX: Final = 3
 """How often the replicas are read, if retention deletes segments each time."""
+
+BROKEN_SETTLE_S: Final = 1.0
+"""The time limit of each wait at the end of a load that does not wait for a recovery. The brokers
+that work need far less to acknowledge and deliver the last records."""
+
+BROKEN_REQUEST_MS: Final = 1_000
+"""The time limit of a request to one broker in that case. A paused broker does not respond, and a
+new leader names no high watermark while its ISR is too small (KIP-207)."""
 
 
 class CheckedLoad:
@@ -91,7 +103,7 @@ class CheckedLoad:
         self._stopped_ms = 0
         self._is_drained = False
         self._is_read_again = False
-        self._has_unchecked_records = False
+        self._is_incomplete = False
         self._command = command
         self._publication: LoadStatusPublisher | None = None
         self._figures: LoadFigures | None = None
@@ -206,25 +218,36 @@ class CheckedLoad:
         record counts."""
         recent = self.metrics.take_recent_latencies()
         metrics = self.metrics
+        now_ns = time.monotonic_ns()
+        has_acks = self.plan.acks != 0
         self._figures = LoadFigures(
             seconds=self.writing_duration_s,
             recent=recent.count,
             p50_ms=recent.percentile(0.5),
             p99_ms=recent.percentile(0.99),
             sent=metrics.sent,
-            acknowledged=0 if self.plan.acks == 0 else metrics.acknowledged,
+            acknowledged=metrics.acknowledged if has_acks else 0,
             failed=metrics.failed,
             unknown=metrics.unknown,
             under_way=metrics.sent - metrics.acknowledged - metrics.failed - metrics.unknown,
             polled=metrics.polled,
-            longest_gap_ms=0.0
-            if self.plan.acks == 0
-            else metrics.longest_ack_gap_ns(time.monotonic_ns()) / 1e6,
-            longest_partition_gap_ms=0.0
-            if self.plan.acks == 0
-            else metrics.longest_partition_ack_gap_ns(time.monotonic_ns()) / 1e6,
+            longest_gap_ms=metrics.longest_gap_ms(now_ns) if has_acks else 0.0,
+            longest_partition_gap_ms=metrics.longest_partition_gap_ms(now_ns) if has_acks else 0.0,
         )
         return self._figures
+
+    def count_sends(self) -> list[int]:
+        """Return how many records each stream has sent so far, for `acknowledged_partitions`."""
+        return [len(stream) for stream in self.streams]
+
+    def acknowledged_partitions(self, sends: Sequence[int]) -> set[int]:
+        """Return the partitions that have acknowledged a record which was sent after `count_sends`
+        had returned `sends`."""
+        return {
+            number % self.generator.partitions
+            for number, stream in enumerate(self.streams)
+            if stream.outcomes.find(OK, sends[number]) >= 0
+        }
 
     def _phase_and_figures(self) -> tuple[LoadPhase, LoadFigures]:
         """The phase and the figures for the TUI."""
@@ -237,10 +260,20 @@ class CheckedLoad:
 
     # --- at the end
 
-    def limit_waits(self, settle_s: float, broker_ms: int) -> None:
-        """Lower the time limits of each wait at the end, and of each request to one broker. Call
-        this before `stop_writing`."""
-        self._topic.broker_ms = broker_ms
+    def mark_incomplete(self, reason: str) -> None:
+        """Keep the verdict from being ok, because the load has not tested what it was meant to."""
+        self._is_incomplete = True
+        self.notes.append(reason)
+
+    def give_up_on_recovery(self) -> None:
+        """Shorten the waits of the load, because the cluster will not recover in time. Call this
+        before `stop_writing`."""
+        self._topic.broker_ms = BROKEN_REQUEST_MS
+        self._topic.ready_ms = BROKEN_REQUEST_MS
+        self.limit_waits(BROKEN_SETTLE_S)
+
+    def limit_waits(self, settle_s: float) -> None:
+        """Lower the time limit of each wait at the end. Call this before `stop_writing`."""
         self.plan = replace(self.plan, settle_s=min(settle_s, self.plan.settle_s))
         for writer in self._writers:
             writer.drain_s = self.plan.settle_s
@@ -260,11 +293,13 @@ class CheckedLoad:
         for writer in self._writers:
             writer.join(settle_s + READY_S)
             if writer.is_alive():
-                self._has_unchecked_records = True
-                self.notes.append(f"{writer.name} did not end; the outcome of its sends is unknown")
+                self.mark_incomplete(
+                    f"{writer.name} did not end; the outcome of its sends is unknown"
+                )
             self._note_client_errors(writer)
             if writer.is_full:
                 self.notes.append(f"{writer.name} stopped after its maximum number of records")
+        self.metrics.mark_end_of_writers(time.monotonic_ns())
         self._ends = [FinalPartitionState() for _ in range(self.generator.partitions)]
         with self._open_admin(settle_s) as admin:
             if admin is None:
@@ -279,18 +314,21 @@ class CheckedLoad:
                 self._refresh_partition_states(admin)
         if self.plan.has_transactions:
             self._read_with_new_consumer(settle_s)
-        for partition, end in enumerate(self._ends):
-            if end.high_watermark < 0:
-                name = f"{self.plan.topic}-{partition}"
-                self.notes.append(f"the high watermark of {name} is not known")
+        unknown = [
+            f"{self.plan.topic}-{partition}"
+            for partition, end in enumerate(self._ends)
+            if end.high_watermark < 0
+        ]
+        if unknown:
+            names = join_truncated(unknown, NAMED_MAX)
+            self.notes.append(f"the high watermark of {names} is not known")
 
     def _note_client_errors(self, thread: ClientThread) -> None:
         if thread.breaks:
             what = f"{thread.name} had to open a new client {thread.breaks} times"
             self.notes.append(f"{what}: {thread.problem}")
         if thread.crash:
-            self._has_unchecked_records = True
-            self.notes.append(f"{thread.name} crashed, which is a bug: {thread.crash}")
+            self.mark_incomplete(f"{thread.name} crashed, which is a bug: {thread.crash}")
 
     def _await_in_sync(self, admin: Admin, settle_s: float, down: Collection[int]) -> None:
         for _ in clock.attempts_within(settle_s, AGAIN_S):
@@ -320,8 +358,12 @@ class CheckedLoad:
             end.leader = state.leader
             end.replicas = sorted(state.replicas)
             end.isr = sorted(state.isr)
-            if state.index in bounds:
-                end.log_start_offset, end.high_watermark = bounds[state.index]
+            log_start_offset, high_watermark = bounds.get(state.index, (-1, -1))
+            end.has_leader_responded = state.index in bounds
+            if end.has_leader_responded:
+                end.log_start_offset = log_start_offset
+            if high_watermark >= 0:
+                end.high_watermark = high_watermark
 
     @contextlib.contextmanager
     def _open_admin(self, timeout_s: float) -> Iterator[Admin | None]:
@@ -359,13 +401,15 @@ class CheckedLoad:
     def _wait_for_readers(
         self, consumed_partitions: list[ConsumedRecords], settle_s: float
     ) -> bool:
-        """Wait until readers have reached the end of each partition. Return False on a timeout."""
+        """Wait until readers have reached the end of each partition. Return False on a timeout, and
+        if an end is not known."""
 
         def has_read_all() -> bool:
             pairs = zip(consumed_partitions, self._ends, strict=True)
-            return all(consumed.next_offset >= end.high_watermark >= 0 for consumed, end in pairs)
+            return all(consumed.next_offset >= end.high_watermark for consumed, end in pairs)
 
-        return clock.wait_until(has_read_all, settle_s, AGAIN_S)
+        has_read = clock.wait_until(has_read_all, settle_s, AGAIN_S)
+        return has_read and all(end.high_watermark >= 0 for end in self._ends)
 
     def _finish_reading(self, settle_s: float) -> None:
         if self._share is not None:
@@ -384,9 +428,11 @@ class CheckedLoad:
         if not self._is_drained:
             self.metrics.reader_waits.close_open_gaps(self.metrics.elapsed_ms(time.monotonic_ns()))
         if any(consumed.is_cut for consumed in self._consumed):
-            self._has_unchecked_records = True
-            self.notes.append("the topic has more records than can be checked against the readers")
-        if self._readers and not self._is_drained:
+            self.mark_incomplete(
+                "the topic has more records than can be checked against the readers"
+            )
+        are_ends_known = all(end.high_watermark >= 0 for end in self._ends)
+        if self._readers and not self._is_drained and are_ends_known:
             self.notes.append(f"the readers did not reach the end in {settle_s:g} s")
 
     # --- the result
@@ -455,12 +501,12 @@ class CheckedLoad:
     @property
     def _has_fully_recovered(self) -> bool:
         """Whether `stop_and_drain` has seen a leader and a full ISR in each partition, all
-        readers at the end, and no client whose records cannot be checked."""
+        readers at the end, and nothing else has made the load incomplete."""
         return (
             all(end.is_in_sync for end in self._ends)
             and (self._is_drained or not self._readers)
             and (self._is_read_again or not self.plan.has_transactions)
-            and not self._has_unchecked_records
+            and not self._is_incomplete
         )
 
     @property

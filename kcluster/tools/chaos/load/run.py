@@ -37,14 +37,6 @@ CLEAN_UP_S: Final = 2.0
 """With a retention by size, the time between two deletions of old segments. By themselves,
 brokers look for old segments every 5 minutes."""
 
-BROKEN_SETTLE_S: Final = 2.0
-"""The time limit of each wait at the end of a load that does not wait for a repair. The brokers
-that work need far less to acknowledge and deliver the last records."""
-
-BROKEN_REQUEST_MS: Final = 1_000
-"""The time limit of a request to one broker in that case. A paused broker does not respond, and a
-new leader names no high watermark while its ISR is too small (KIP-207)."""
-
 
 class WritingEnded(msgspec.Struct, frozen=True):
     figures: LoadFigures
@@ -95,7 +87,7 @@ def _give_up_on_repair(load: CheckedLoad, cluster: str) -> list[int]:
     problems = diagnose(snapshot)
     if snapshot.is_healthy or not way_back(problems):
         return []
-    load.limit_waits(BROKEN_SETTLE_S, BROKEN_REQUEST_MS)
+    load.give_up_on_recovery()
     down = [broker.id for broker in snapshot.brokers if broker.state in (*ENDED, "paused")]
     if down:
         load.notes.append(f"{broker_names(down)} stayed down")

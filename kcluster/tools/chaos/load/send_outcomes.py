@@ -16,7 +16,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from kcluster.tools.chaos.load.latencies import LatencyHistogram, latency_bucket
-from kcluster.tools.chaos.load.service_gaps import ReaderGapTracker, ServiceGapCollector
+from kcluster.tools.chaos.load.service_gaps import ReaderGapTracker, WriterGapTracker
 from kcluster.tools.chaos.load.throughput_samples import LoadSampler
 
 UNKNOWN: Final = 0
@@ -25,10 +25,6 @@ FAIL: Final = 2
 
 AT_MS_MAX: Final = (1 << 32) - 1
 """Highest time that a `SentRecords` can store: 49 days after the beginning of a load."""
-
-CONNECTING_MS: Final = 1_000
-"""The first records of a partition wait while the client connects and gets its producer id. This
-wait is no gap if the records are acknowledged within this time after the load began."""
 
 
 class SentRecords:
@@ -78,21 +74,16 @@ class LoadMetrics:
         self.errors: dict[str, int] = {}
         """Number of records that were not acknowledged, by error."""
         self.latencies = LatencyHistogram()
-        self.longest_gap_ns = 0
-        self.longest_partition_gap_ns = 0
         self.begun_ns = 0
         """When the writing began, by the monotonic clock."""
         self.begun_ms = 0
         """When the writing began, by the wall clock, in ms since 1970."""
-        self.writer_waits = ServiceGapCollector()
+        self.ended_ns = 0
+        """When the writers stopped waiting for answers, by the monotonic clock."""
+        self.writer_waits = WriterGapTracker(partitions)
         self.reader_waits = ReaderGapTracker(partitions)
         self.sampler = LoadSampler()
         self._recent = LatencyHistogram()
-        self._acknowledged_ns = 0
-        self._partition_ns = [0] * partitions
-        self._waiting_since_ns: dict[int, int] = {}
-        """When each partition got its first record after its last acknowledgement, the oldest
-        first. A record that fails does not end this wait."""
         self._lock = threading.Lock()
 
     def mark_start(self) -> None:
@@ -104,16 +95,10 @@ class LoadMetrics:
         """Convert a time of the monotonic clock to ms since the load began, at most AT_MS_MAX."""
         return min(max(at_ns - self.begun_ns, 0) // 1_000_000, AT_MS_MAX)
 
-    def count_sent(self, count: int) -> None:
+    def count_sent(self, partition: int, count: int, now_ns: int) -> None:
         with self._lock:
             self.sent += count
-
-    def expect_acknowledgements(self, partitions: Iterable[int], now_ns: int) -> None:
-        """Record that a writer sends records to these partitions."""
-        with self._lock:
-            self.longest_partition_gap_ns = self._partition_gap_ns(now_ns)
-            for partition in partitions:
-                self._waiting_since_ns.setdefault(partition, now_ns)
+            self.writer_waits.on_sent(partition, count, self._exact_ms(now_ns))
 
     def count_acknowledged(
         self, partition: int, runs: list[tuple[int, int]], now_ns: int, end_offset: int = -1
@@ -130,20 +115,26 @@ class LoadMetrics:
                     latencies.add_to_bucket(bucket, count)
             if end_offset >= 0:
                 self.reader_waits.on_acknowledged(partition, end_offset, now_ms)
-            if self._partition_ns[partition] or now_ms >= CONNECTING_MS:
-                self._record_ack_gaps(partition, runs[0][0], now_ns)
-            self.longest_partition_gap_ns = self._partition_gap_ns(now_ns)
-            self._waiting_since_ns.pop(partition, None)
-            self._acknowledged_ns = self._partition_ns[partition] = now_ns
+            total = sum(count for _, count in runs)
+            self.writer_waits.on_acknowledged(partition, total, self._exact_ms(now_ns))
 
-    def record_unacknowledged_wait(self, partition: int, since_ns: int, now_ns: int) -> None:
-        """Count the time since `since_ns` as a period without acknowledgements. The writer has
-        given up on the records that it sent at that time."""
+    def count_unacknowledged(
+        self,
+        partition: int,
+        count: int,
+        error: str,
+        now_ns: int,
+        *,
+        is_refused: bool = False,
+        is_intended: bool = False,
+    ) -> None:
+        """Count records that have failed, or that the writer has given up. `is_intended` says that
+        the writer has aborted them on purpose, so the partition has served it."""
         with self._lock:
-            self._record_ack_gaps(partition, since_ns, now_ns)
-
-    def count_unacknowledged(self, count: int, error: str, *, is_refused: bool) -> None:
-        with self._lock:
+            if is_intended:
+                self.writer_waits.on_acknowledged(partition, count, self._exact_ms(now_ns))
+            else:
+                self.writer_waits.on_failed(partition, count, self._exact_ms(now_ns))
             if is_refused:
                 self.failed += count
             else:
@@ -165,19 +156,22 @@ class LoadMetrics:
             for partition, next_offset in next_offsets:
                 self.reader_waits.on_received(partition, next_offset, now_ms)
 
-    def longest_ack_gap_ns(self, now_ns: int) -> int:
-        """The longest time without an acknowledgement, including the current one."""
-        if not self._acknowledged_ns:
-            return self.longest_gap_ns
-        return max(self.longest_gap_ns, now_ns - self._acknowledged_ns)
-
-    def longest_partition_ack_gap_ns(self, now_ns: int) -> int:
-        """The longest time without an acknowledgement in a single partition, including the current
-        one."""
+    def mark_end_of_writers(self, now_ns: int) -> None:
+        """Record that no writer waits for an answer any more."""
         with self._lock:
-            # Writers of transactions report their records only at the end. One stalled partition
-            # stops them altogether, which the gap of all partitions shows.
-            return max(self._partition_gap_ns(now_ns), self.longest_ack_gap_ns(now_ns))
+            self.ended_ns = now_ns
+            self.writer_waits.close_open_gaps(self._exact_ms(now_ns))
+
+    def longest_gap_ms(self, now_ns: int) -> float:
+        """Return the longest time without an acknowledgement, including the current one."""
+        with self._lock:
+            return self.writer_waits.longest_gap_ms(self._exact_ms(now_ns))
+
+    def longest_partition_gap_ms(self, now_ns: int) -> float:
+        """Return the longest time without an acknowledgement in a single partition, including the
+        current one."""
+        with self._lock:
+            return self.writer_waits.longest_partition_gap_ms(self._exact_ms(now_ns))
 
     def take_recent_latencies(self) -> LatencyHistogram:
         """Return the latencies of the records that were acknowledged since the last call."""
@@ -186,16 +180,5 @@ class LoadMetrics:
             self._recent = LatencyHistogram()
         return recent
 
-    def _partition_gap_ns(self, now_ns: int) -> int:
-        if self.elapsed_ms(now_ns) < CONNECTING_MS:
-            return self.longest_partition_gap_ns
-        oldest_ns = next(iter(self._waiting_since_ns.values()), now_ns)
-        return max(self.longest_partition_gap_ns, now_ns - oldest_ns)
-
-    def _record_ack_gaps(self, partition: int, sent_ns: int, now_ns: int) -> None:
-        # A gap begins when a record is sent, not before: no acknowledgement was due until then.
-        of_all = now_ns - max(self._acknowledged_ns, sent_ns)
-        of_one = now_ns - max(self._partition_ns[partition], sent_ns)
-        self.longest_gap_ns = max(self.longest_gap_ns, of_all)
-        self.longest_partition_gap_ns = max(self.longest_partition_gap_ns, of_one)
-        self.writer_waits.add(self.elapsed_ms(now_ns - of_one), self.elapsed_ms(now_ns))
+    def _exact_ms(self, at_ns: int) -> float:
+        return (at_ns - self.begun_ns) / 1e6

@@ -1,9 +1,10 @@
 """Measures how long the writers or the readers of a load waited without service.
 
-A writer waits from the moment when it has sent a record, or from the last acknowledgement of its
-partition if that came later, until the next acknowledgement. A reader waits while records that were
-acknowledged have not reached it, and none arrives. Both are measured for each partition. Only waits
-of SERVICE_MS or more count. Where those of several partitions overlap, the time counts once.
+A write without an answer is time without service, from its send until it is acknowledged, fails,
+or the load ends. An acknowledgement shows that the partition serves, so the writes that are still
+in flight wait from then on. A reader waits while records that were acknowledged have not reached
+it, and none arrives. Both are measured for each partition. Only waits of SERVICE_MS or more count.
+Where those of several partitions overlap, the time counts once.
 """
 
 from __future__ import annotations
@@ -15,6 +16,10 @@ import msgspec
 
 SERVICE_MS: Final = 100
 """Shorter waits are normal latency."""
+
+CONNECTING_MS: Final = 1_000
+"""The first records of a partition wait while the client connects and gets its producer id. This
+wait is no gap if the records are acknowledged within this time after the load began."""
 
 WAITS_MAX: Final = 10_000
 """Maximum number of waits that are kept. Further ones are counted without regard to overlaps."""
@@ -74,6 +79,94 @@ class ServiceGapCollector:
             len(longest) + self._further,
             sorted(longest[:SHOWN_MAX], key=lambda wait: wait.begin_ms),
         )
+
+
+@dataclass(slots=True)
+class _Writes:
+    """The writes to one partition, or to all of them."""
+
+    in_flight: int = 0
+    unanswered_since_ms: float = 0.0
+    """Since when records have been in flight without an acknowledgement. Valid while any is."""
+    gap_since_ms: float | None = None
+    """The same time, except that a failure does not end this wait. None while there is no gap."""
+    longest_ended_gap_ms: float = 0.0
+    has_connected: bool = False
+
+    def is_connecting(self, now_ms: float) -> bool:
+        return not self.has_connected and now_ms < CONNECTING_MS
+
+    def longest_gap_ms(self, now_ms: float) -> float:
+        if self.gap_since_ms is None or self.is_connecting(now_ms):
+            return self.longest_ended_gap_ms
+        return max(self.longest_ended_gap_ms, now_ms - self.gap_since_ms)
+
+    def on_sent(self, count: int, now_ms: float) -> None:
+        if not self.in_flight:
+            self.unanswered_since_ms = now_ms
+        if self.gap_since_ms is None:
+            self.gap_since_ms = now_ms
+        self.in_flight += count
+
+    def on_acknowledged(self, count: int, now_ms: float) -> None:
+        self.longest_ended_gap_ms = self.longest_gap_ms(now_ms)
+        self.has_connected = True
+        self.in_flight -= count
+        self.unanswered_since_ms = now_ms
+        self.gap_since_ms = now_ms if self.in_flight else None
+
+    def end_gap(self, now_ms: float) -> None:
+        self.has_connected = True
+        self.longest_ended_gap_ms = self.longest_gap_ms(now_ms)
+        self.gap_since_ms = None
+
+
+class WriterGapTracker:
+    """Measures the periods in which writes had no answer, and the longest *gap*, which is a time
+    without an acknowledgement. The two differ only if writes fail, because a failure is an answer.
+    Times are in ms since the beginning of the load."""
+
+    def __init__(self, partitions: int) -> None:
+        self.waits = ServiceGapCollector()
+        self._all = _Writes()
+        self._partitions = [_Writes() for _ in range(partitions)]
+
+    def on_sent(self, partition: int, count: int, now_ms: float) -> None:
+        self._partitions[partition].on_sent(count, now_ms)
+        self._all.on_sent(count, now_ms)
+
+    def on_acknowledged(self, partition: int, count: int, now_ms: float) -> None:
+        writes = self._partitions[partition]
+        if not writes.is_connecting(now_ms):
+            self._add_wait(writes, now_ms)
+        writes.on_acknowledged(count, now_ms)
+        self._all.on_acknowledged(count, now_ms)
+
+    def on_failed(self, partition: int, count: int, now_ms: float) -> None:
+        writes = self._partitions[partition]
+        writes.in_flight -= count
+        self._all.in_flight -= count
+        if not writes.in_flight:
+            self._add_wait(writes, now_ms)
+
+    def close_open_gaps(self, now_ms: float) -> None:
+        """End all open periods, because the writers have stopped."""
+        for writes in self._partitions:
+            if writes.in_flight:
+                self._add_wait(writes, now_ms)
+            writes.end_gap(now_ms)
+        self._all.end_gap(now_ms)
+
+    def longest_gap_ms(self, now_ms: float) -> float:
+        """Return the longest gap of all partitions together, including the current one."""
+        return self._all.longest_gap_ms(now_ms)
+
+    def longest_partition_gap_ms(self, now_ms: float) -> float:
+        """Return the longest gap of a single partition, including the current ones."""
+        return max(writes.longest_gap_ms(now_ms) for writes in self._partitions)
+
+    def _add_wait(self, writes: _Writes, now_ms: float) -> None:
+        self.waits.add(int(writes.unanswered_since_ms), int(now_ms))
 
 
 @dataclass(slots=True)

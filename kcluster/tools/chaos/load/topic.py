@@ -26,8 +26,11 @@ AGAIN_S: Final = 0.05
 """The pause before a load checks again what it waits for."""
 
 BROKER_MS: Final = 5_000
-METADATA_MS: Final = 15_000
-"""How long a load waits for the response of one broker, and for Metadata from any broker."""
+"""How long a load waits for the response of one broker."""
+
+METADATA_BROKERS: Final = 3
+METADATA_MS: Final = METADATA_BROKERS * BROKER_MS
+"""A load waits for Metadata as long as for this many brokers, because any broker can send it."""
 
 READY_MS: Final = 30_000
 """How long to wait until each partition has a leader."""
@@ -44,6 +47,7 @@ class LoadTopic:
         self.name = name
         self.broker_ms = BROKER_MS
         """How long a request to one broker may take, with its retries."""
+        self.ready_ms = READY_MS
 
     def create_if_missing(self, admin: Admin, plan: LoadPlan) -> int:
         """Create the topic if it does not exist, with `min.insync.replicas` one below its
@@ -79,9 +83,10 @@ class LoadTopic:
         """Wait until each partition has a leader, and return their high watermarks. Raises
         Unhealthy when that takes too long."""
         tps = [TopicPartition(self.name, number) for number in range(partitions)]
-        for _ in clock.attempts_within(READY_MS / 1000, AGAIN_S):
+        for _ in clock.attempts_within(self.ready_ms / 1000, AGAIN_S):
             try:
-                return [end.offset for end in admin.do(ops.offsets(tps), READY_MS).values()]
+                ends = admin.do(ops.offsets(tps), self.ready_ms)
+                return [end.offset for end in ends.values()]
             except ApiError as error:
                 why = error.with_code
                 # A broker may not know a new topic yet, and `ops.offsets` reports that at once.
@@ -92,7 +97,7 @@ class LoadTopic:
     def partition_states(self, admin: Admin) -> list[Partition]:
         """The partitions of the topic, by number; empty if no broker describes them."""
         try:
-            [topic] = admin.do(ops.topics([self.name]), METADATA_MS)
+            [topic] = admin.do(ops.topics([self.name]), METADATA_BROKERS * self.broker_ms)
         except KclusterError:
             return []
         return topic.partitions
@@ -118,7 +123,8 @@ class LoadTopic:
         self, admin: Admin, states: Sequence[Partition]
     ) -> dict[int, tuple[int, int]]:
         """Return the log start offset and high watermark of each partition whose leader responds in
-        time."""
+        time. The high watermark is -1 if the leader names none, as a new leader does while its ISR
+        is too small (KIP-207)."""
         bounds: dict[int, tuple[int, int]] = {}
         # Each leader gets operations of its own, so that a silent leader does not hide the others.
         for leader in sorted({state.leader for state in states if state.leader >= 0}):
@@ -126,6 +132,7 @@ class LoadTopic:
             tps = [TopicPartition(self.name, index) for index in led]
             with contextlib.suppress(ApiError):
                 starts = admin.do(ops.offsets(tps, ops.EARLIEST), self.broker_ms)
+                bounds |= {tp.partition: (starts[tp].offset, -1) for tp in tps}
                 ends = admin.do(ops.offsets(tps), self.broker_ms)
                 bounds |= {tp.partition: (starts[tp].offset, ends[tp].offset) for tp in tps}
         return bounds

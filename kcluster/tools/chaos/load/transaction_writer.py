@@ -30,6 +30,8 @@ FLUSHES: Final = 0.5
 """The share of other transactions that wait for acknowledgements before the commit. Aborted
 transactions always do, so that their records are in the log."""
 
+ABORTED_ON_PURPOSE: Final = "ABORTED_ON_PURPOSE"
+
 
 class _IntentionalAbort(Exception):
     """Raised inside a transaction's `with` block to abort it."""
@@ -110,7 +112,7 @@ class TransactionWriter(WriterThread):
             outcome = OK
         except _IntentionalAbort:
             outcome = ABORTED
-            error = "ABORTED_ON_PURPOSE"
+            error = ABORTED_ON_PURPOSE
         except ProducerFailed as problem:
             error = problem.code.name
             if not has_successor:
@@ -122,7 +124,8 @@ class TransactionWriter(WriterThread):
             self.stops.wait(AGAIN_S)
         finally:
             self.history.outcomes[number] = outcome
-            self._store_outcome(first, outcome, error, began_ns)
+            is_intended = has_successor or error == ABORTED_ON_PURPOSE
+            self._store_outcome(first, outcome, error, began_ns, is_intended=is_intended)
         self._may_be_open = False
         return has_successor
 
@@ -131,16 +134,20 @@ class TransactionWriter(WriterThread):
         partition_count = self._rng.randint(1, generator.partitions)
         partitions = self._rng.sample(range(generator.partitions), partition_count)
         wall_ms = int(time.time() * 1000)
+        now_ns = time.monotonic_ns()
         self._sent += count
         for number in range(count):
             partition = partitions[number % len(partitions)]
             stream = self._first_stream + partition
             value = generator.value(stream, self._streams[partition].add_record())
             self.history.add_record(partition)
+            self.metrics.count_sent(partition, 1, now_ns)
             key = generator.key(stream)
             producer.send(generator.topic, value, key, partition=partition, timestamp_ms=wall_ms)
 
-    def _store_outcome(self, first: list[int], outcome: int, error: str, began_ns: int) -> None:
+    def _store_outcome(
+        self, first: list[int], outcome: int, error: str, began_ns: int, *, is_intended: bool
+    ) -> None:
         """Store the outcome of the records of a transaction.
 
         `first` has the sequence number of the first one in each partition. Records of an aborted
@@ -151,9 +158,10 @@ class TransactionWriter(WriterThread):
             count = len(stream) - begin
             if not count:
                 continue
-            self.metrics.count_sent(count)
             if outcome == OK:
                 stream.set_outcome(begin, count, OK, at_ms=self.metrics.elapsed_ms(now_ns))
                 self.metrics.count_acknowledged(partition, [(began_ns, count)], now_ns)
             else:
-                self.metrics.count_unacknowledged(count, error, is_refused=False)
+                self.metrics.count_unacknowledged(
+                    partition, count, error, now_ns, is_intended=is_intended
+                )

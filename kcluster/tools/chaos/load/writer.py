@@ -167,22 +167,20 @@ class NonTransactionalWriter(WriterThread):
         now_ns = time.monotonic_ns()
         wall_ms = int(time.time() * 1000)
         numbers = range(self._sent, self._sent + count)
-        written = [number % partitions for number in numbers[:partitions]]
-        self.metrics.expect_acknowledgements(written, now_ns)
-        for number in numbers:
+        for index, number in enumerate(numbers[:partitions]):
             partition = number % partitions
             stream = self._first_stream + partition
-            value = generator.value(stream, self._streams[partition].add_record())
-            waiting = self._waiting[partition]
-            if waiting and waiting[-1][0] == now_ns:
-                waiting[-1] = now_ns, waiting[-1][1] + 1
-            else:
-                waiting.append((now_ns, 1))
+            share = len(numbers[index::partitions])
+            # The records count as sent before the client gets any of them, because it may fail.
+            sequences = [self._streams[partition].add_record() for _ in range(share)]
+            self._waiting[partition].append((now_ns, share))
+            self._sent += share
+            self._in_flight += share
+            self.metrics.count_sent(partition, share, now_ns)
             key = generator.key(stream)
-            producer.send(topic, value, key, partition=partition, timestamp_ms=wall_ms)
-        self._sent += count
-        self._in_flight += count
-        self.metrics.count_sent(count)
+            for sequence in sequences:
+                value = generator.value(stream, sequence)
+                producer.send(topic, value, key, partition=partition, timestamp_ms=wall_ms)
 
     def _await_in_flight(self, producer: Producer) -> None:
         deadline = time.monotonic() + self.drain_s
@@ -204,15 +202,24 @@ class NonTransactionalWriter(WriterThread):
                 self.metrics.count_acknowledged(partition, runs, now_ns, end_offset)
                 continue
             is_refused = event.code in REFUSED or event.partition < 0
-            outcome = FAIL if is_refused else UNKNOWN
             if event.partition < 0:
                 # The client never found the topic, so it has not sent any record.
-                for partition, waiting in enumerate(self._waiting):
-                    in_flight = sum(count for _, count in waiting)
-                    self._set_oldest_outcomes(partition, in_flight, outcome)
+                counts = self._count_in_flight()
             else:
-                self._set_oldest_outcomes(event.partition, event.count, outcome)
-            self.metrics.count_unacknowledged(event.count, event.code.name, is_refused=is_refused)
+                counts = {event.partition: event.count}
+            for partition, count in counts.items():
+                self._set_oldest_outcomes(partition, count, FAIL if is_refused else UNKNOWN)
+                self.metrics.count_unacknowledged(
+                    partition, count, event.code.name, now_ns, is_refused=is_refused
+                )
+
+    def _count_in_flight(self) -> dict[int, int]:
+        """Return the number of records in flight for each partition that has any."""
+        return {
+            partition: sum(count for _, count in waiting)
+            for partition, waiting in enumerate(self._waiting)
+            if waiting
+        }
 
     def _set_oldest_outcomes(
         self, partition: int, count: int, outcome: int, base_offset: int = -1, at_ms: int = 0
@@ -239,15 +246,9 @@ class NonTransactionalWriter(WriterThread):
     def _give_up_in_flight(self, error: str) -> None:
         """Stop waiting for the records in flight. Their outcome stays unknown."""
         now_ns = time.monotonic_ns()
-        for partition, waiting in enumerate(self._waiting):
-            count = len(self._streams[partition]) - self._settled[partition]
-            if count:
-                if waiting:
-                    self.metrics.record_unacknowledged_wait(partition, waiting[0][0], now_ns)
-                self.metrics.count_unacknowledged(count, error, is_refused=False)
-                self._settled[partition] += count
-            waiting.clear()
-        self._in_flight = 0
+        for partition, count in self._count_in_flight().items():
+            self._set_oldest_outcomes(partition, count, UNKNOWN)
+            self.metrics.count_unacknowledged(partition, count, error, now_ns)
 
 
 def _now_ms() -> float:

@@ -72,6 +72,15 @@ class FinalPartitionState:
     isr: list[int] = field(default_factory=list)
     log_start_offset: int = -1
     high_watermark: int = -1
+    has_leader_responded: bool = False
+
+    @property
+    def complete_replicas(self) -> list[int]:
+        """The brokers whose replicas must have all acknowledged records. Without a high watermark,
+        followers cannot be compared with their leader, so only its whole log is checked."""
+        if self.high_watermark >= 0:
+            return self.isr
+        return [self.leader] if self.has_leader_responded else []
 
     @property
     def is_in_sync(self) -> bool:
@@ -215,7 +224,7 @@ def _check_replicas(
         brokers = end.replicas or [
             broker for broker, path in directories.items() if (path / str(tp)).is_dir()
         ]
-        in_sync = end.isr if end.high_watermark >= 0 else []
+        in_sync = end.complete_replicas
         replicas = [ReplicaToCheck(broker, is_in_sync=broker in in_sync) for broker in brokers]
         for replica in replicas:
             if load.local_cluster:

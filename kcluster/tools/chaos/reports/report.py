@@ -194,8 +194,8 @@ class LoadReport(msgspec.Struct, frozen=True, kw_only=True):
     findings: list[AnomalyFinding] = []
     """Where the anomalies are, with their causes."""
     writers_waited: OutageSummary | None = None
-    """The time in which sent records were not acknowledged; null with acks=0, and also with
-    transactions, which take longer anyway."""
+    """The time in which sent records had no answer; null with acks=0, and also with transactions,
+    which take longer anyway."""
     readers_waited: OutageSummary | None = None
     """The time in which acknowledged records did not reach the readers; null in the same cases, and
     without readers."""
@@ -224,6 +224,22 @@ class LoadReport(msgspec.Struct, frozen=True, kw_only=True):
         return (self.faults_struck or 0) < self.min_faults
 
     @property
+    def lacks_acknowledgements(self) -> bool:
+        """Whether the load has asked for acknowledgements, and got none."""
+        return self.load.acks != 0 and not self.acknowledged
+
+    @property
+    def unchecked_partitions(self) -> list[int]:
+        """The partitions in which a loss cannot be found, because no replica that must have all
+        acknowledged records could be read."""
+        checked = {
+            replica.partition
+            for replica in self.replicas
+            if replica.is_in_sync and not replica.problem
+        }
+        return sorted(set(range(self.load.partitions)) - checked)
+
+    @property
     def incomplete_reasons(self) -> list[str]:
         """Why the verdict is incomplete, in at least one text; empty for any other verdict."""
         if self.verdict != "incomplete":
@@ -231,6 +247,8 @@ class LoadReport(msgspec.Struct, frozen=True, kw_only=True):
         if not self.sent:
             return ["no record was sent", *self.notes]
         reasons = [*self.failed_steps, *self.notes]
+        if self.lacks_acknowledgements:
+            reasons.append("no record was acknowledged")
         if self.share is not None and not self.share.is_complete:
             reasons.append("the share group has not finished all records")
         return reasons or ["some replicas were not in sync or could not be read"]
@@ -295,7 +313,8 @@ def make_report(
         replica.partition for replica in replicas if replica.end_offset >= 0 and not replica.problem
     }
     are_all_scanned = scanned >= {replica.partition for replica in replicas}
-    is_checked = is_settled and are_all_scanned and metrics.sent > 0
+    records = metrics.acknowledged if is_acknowledging else metrics.sent
+    is_checked = is_settled and are_all_scanned and records > 0
     verdict: LoadVerdict = "ok"
     if any(anomaly.is_promised for anomaly in anomalies.values()):
         verdict = "violated"
@@ -304,6 +323,8 @@ def make_report(
     elif not is_checked or (share is not None and not share.is_complete):
         verdict = "incomplete"
     count = metrics.acknowledged
+    gap_ms = metrics.longest_gap_ms(metrics.ended_ns)
+    partition_gap_ms = metrics.longest_partition_gap_ms(metrics.ended_ns)
     return LoadReport(
         schema=SCHEMA,
         verdict=verdict,
@@ -311,10 +332,8 @@ def make_report(
         records_per_s=round(count / load.seconds, 1) if load.seconds else 0.0,
         p50_ms=round_figure(metrics.latencies.percentile(0.5)) if is_acknowledging else None,
         p99_ms=round_figure(metrics.latencies.percentile(0.99)) if is_acknowledging else None,
-        longest_gap_ms=round_figure(metrics.longest_gap_ns / 1e6) if is_acknowledging else None,
-        longest_partition_gap_ms=round_figure(metrics.longest_partition_gap_ns / 1e6)
-        if is_acknowledging
-        else None,
+        longest_gap_ms=round_figure(gap_ms) if is_acknowledging else None,
+        longest_partition_gap_ms=round_figure(partition_gap_ms) if is_acknowledging else None,
         sent=metrics.sent,
         acknowledged=count if is_acknowledging else 0,
         failed=metrics.failed,
@@ -332,7 +351,7 @@ def make_report(
         notes=notes,
         transactions=transactions,
         findings=list(findings),
-        writers_waited=metrics.writer_waits.summary() if has_waits else None,
+        writers_waited=metrics.writer_waits.waits.summary() if has_waits else None,
         readers_waited=metrics.reader_waits.waits.summary() if has_waits and load.readers else None,
         course=timeline,
         diverged=detected.counts.get("diverged-logs", 0),

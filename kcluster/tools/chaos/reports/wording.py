@@ -83,6 +83,8 @@ def verdict_sentence(report: LoadReport) -> str:
             return f"the run is incomplete, because steps of the scenario failed: {steps}"
         case "incomplete" if not report.sent:
             return "the load ended before it had sent a record, so nothing was checked"
+        case "incomplete" if report.lacks_acknowledgements:
+            return "no record was acknowledged, so nothing was checked"
         case "incomplete" if report.share is not None and not report.share.is_complete:
             return "not every record is known to be accepted, or archived at the delivery limit"
         case "incomplete" if report.expired:
@@ -97,8 +99,41 @@ def verdict_sentence(report: LoadReport) -> str:
             return "a guarantee does not hold"
         case "lost":
             return f"missing: {pluralize(report.lost, 'acknowledged record')}"
-    unchecked = "some replicas were not in sync or could not be read"
-    return f"{unchecked}; the others lack no acknowledged record"
+    return f"{_describe_unchecked(report)}; no loss was found"
+
+
+def _describe_unchecked(report: LoadReport) -> str:
+    """Say what an incomplete check has left out."""
+    partitions = report.load.partitions
+    unchecked = len(report.unchecked_partitions)
+    behind = sum(not replica.is_in_sync for replica in report.replicas)
+    unread = sum(bool(replica.problem) for replica in report.replicas)
+    if unchecked:
+        return f"{unchecked:,} of {pluralize(partitions, 'partition')} could not be checked"
+    if unread:
+        return f"{pluralize(unread, 'replica')} could not be read"
+    if behind:
+        return f"{pluralize(behind, 'replica')} may be behind"
+    return "the check did not finish"
+
+
+def kill_verdict(report: LoadReport, kills: int) -> str:
+    """Return the line with which the report of `kill-broker --check` begins."""
+    records = f"{pluralize(report.acknowledged, 'record')} through {pluralize(kills, 'kill')}"
+    waited = duration_text(report.longest_partition_gap_ms or 0)
+    if report.unknown:
+        writers = f"writers waited {waited}, and gave up {pluralize(report.unknown, 'record')}"
+    else:
+        writers = f"writers waited at most {waited}"
+    if report.verdict == "ok":
+        return f"nothing lost: {records}; {writers}"
+    if report.lost:
+        return f"{report.lost:,} lost of {records}; {writers}"
+    if report.verdict != "incomplete":
+        return f"{verdict_sentence(report)}: {records}; {writers}"
+    if report.lacks_acknowledgements:
+        return f"incomplete: {verdict_sentence(report)}; {writers}"
+    return f"incomplete, as {_describe_unchecked(report)}: no loss found in {records}; {writers}"
 
 
 def share_outcome_rows(share: ShareCounts) -> Iterator[tuple[str, int, str]]:

@@ -147,7 +147,9 @@ def run_scenario(
         _require_same_topic(cluster, topic_id)
         # A program may exit at once, and a partition without records makes the verdict incomplete.
         enough = load.generator.partitions * load.plan.producers
-        clock.wait_until(lambda: load.metrics.sent >= enough, FIRST_RECORDS_S, WATCH_S)
+        clock.wait_until(
+            lambda: load.metrics.sent >= enough and has_first_ack(), FIRST_RECORDS_S, WATCH_S
+        )
         load.stop_and_drain()
         report = load.check_and_report(end.at_ms, has_program=program is not None, is_final=False)
         report = _with_step_results(report, steps, len(scenario.steps), has_lasted=has_lasted)

@@ -161,6 +161,26 @@ def test_a_leader_that_names_no_high_watermark_makes_the_load_incomplete(
     assert "the high watermark of load-1 is not known" in report.notes
 
 
+@pytest.mark.parametrize(
+    ("stored", "verdict", "lost"), [([0, 1, 2, 3], "incomplete", 0), ([0, 1, 2], "violated", 1)]
+)
+def test_without_a_high_watermark_the_whole_log_of_the_leader_is_checked(
+    script: ScriptedLoad, stored: list[int], verdict: str, lost: int
+) -> None:
+    script.store(0, stored)
+    load = start_load(script, readers=0)
+    script.without_high_watermark = {0}
+    report = finish(load)
+    assert (report.verdict, report.lost, report.unchecked_partitions) == (verdict, lost, [])
+
+
+def test_the_log_of_a_leader_that_does_not_respond_proves_no_loss(script: ScriptedLoad) -> None:
+    script.store(0, [0, 1, 2])
+    script.silent_partitions = {0}
+    report = finish(start_load(script, readers=0))
+    assert (report.verdict, report.lost, report.unchecked_partitions) == ("incomplete", 0, [0])
+
+
 def test_a_load_whose_brokers_are_all_down_is_incomplete(script: ScriptedLoad) -> None:
     load = start_load(script)
     script.is_reachable = False

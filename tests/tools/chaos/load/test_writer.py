@@ -65,10 +65,11 @@ def failed(partition: int, count: int, code: ErrorCode) -> FailedBatch:
 def test_a_producer_writes_to_its_own_streams_in_turns() -> None:
     case = Case()
     case.send(5)
-    assert [partition for partition, _ in case.client.sent] == [0, 1, 0, 1, 0]
-    assert [len(stream) for stream in case.streams] == [0, 0, 3, 2]
-    assert case.client.sent[2][1] == case.generator.value(2, 1)
-    assert case.metrics.sent == 5
+    case.send(1)
+    assert [partition for partition, _ in case.client.sent] == [0, 0, 0, 1, 1, 1]
+    assert [len(stream) for stream in case.streams] == [0, 0, 3, 3]
+    assert case.client.sent[1][1] == case.generator.value(2, 1)
+    assert case.metrics.sent == 6
 
 
 class TimedSends(Sends):
@@ -121,6 +122,14 @@ def test_only_errors_about_the_record_itself_count_as_refused() -> None:
     )
     assert case.outcomes(1) == [FAIL, UNKNOWN, UNKNOWN, OK]
     assert (case.metrics.failed, case.metrics.unknown, case.metrics.acknowledged) == (1, 2, 1)
+
+
+def test_records_that_time_out_have_waited_without_service() -> None:
+    case = Case()
+    case.send(2)
+    case.metrics.begun_ns -= 60 * 10**9  # A minute passes.
+    case.hear(failed(0, 1, ErrorCode.REQUEST_TIMED_OUT))
+    assert case.metrics.writer_waits.waits.summary().longest_ms >= 60_000
 
 
 def test_records_for_a_missing_topic_have_failed() -> None:

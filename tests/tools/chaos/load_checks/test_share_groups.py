@@ -52,7 +52,7 @@ class History(DeliveryTracker):
         result = CheckResult()
         share = check_deliveries(result, "jobs", self, [log, FinalLog([], 0, 0)], 3)
         metrics = LoadMetrics(2)
-        metrics.count_sent(len(TOKENS))
+        metrics.sent = metrics.acknowledged = len(TOKENS)
         return make_report(
             load=small().load,
             metrics=metrics,

@@ -8,17 +8,24 @@ from kcluster.cli.reports.verdict import exit_code
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
 from kcluster.tools.chaos.load_checks.records import CheckResult
 from kcluster.tools.chaos.reports.report import LoadReport, LoadSettings, ReplicaReport, make_report
-from kcluster.tools.chaos.reports.wording import verdict_sentence
+from kcluster.tools.chaos.reports.wording import kill_verdict, verdict_sentence
 
 
 def report(
-    *names: str, acks: int = -1, lost: int = 0, is_settled: bool = True, end_offset: int = 9
+    *names: str,
+    acks: int = -1,
+    lost: int = 0,
+    is_settled: bool = True,
+    end_offset: int = 9,
+    is_acknowledged: bool = True,
 ) -> LoadReport:
     metrics = LoadMetrics(1)
-    metrics.count_sent(10)
-    metrics.count_acknowledged(0, [(0, 1)], 2_000_000)
-    metrics.count_acknowledged(0, [(2_000_000, 7)], 4_000_000)
-    metrics.count_unacknowledged(2, "REQUEST_TIMED_OUT", is_refused=False)
+    metrics.count_sent(0, 10, 0)
+    if is_acknowledged:
+        metrics.count_acknowledged(0, [(0, 1)], 2_000_000)
+        metrics.count_acknowledged(0, [(2_000_000, 7)], 4_000_000)
+    metrics.count_unacknowledged(0, 2, "REQUEST_TIMED_OUT", 5_000_000)
+    metrics.mark_end_of_writers(5_000_000)
     result = CheckResult(lost=lost)
     for name in names:
         result.add(name, "an example")
@@ -69,6 +76,9 @@ def report(
         (["lost-write"], {"acks": 0, "lost": 1}, "ok", 0),
         (["duplicate"], {"acks": 1}, "ok", 0),
         ([], {"is_settled": False}, "incomplete", 10),
+        ([], {"is_acknowledged": False}, "incomplete", 10),
+        ([], {"is_acknowledged": False, "acks": 1}, "incomplete", 10),
+        ([], {"is_acknowledged": False, "acks": 0}, "ok", 0),
         ([], {"end_offset": -1}, "incomplete", 10),
         (["lost-write"], {"lost": 1, "is_settled": False}, "violated", 11),
     ],
@@ -93,6 +103,23 @@ def test_a_load_that_has_sent_nothing_is_incomplete() -> None:
     )
     assert exit_code(load_report) == 10
     assert "before it had sent a record" in verdict_sentence(load_report)
+
+
+@pytest.mark.parametrize(
+    ("anomalies", "facts", "beginning"),
+    [
+        ([], {}, "nothing lost: 8 records through 1 kill; writers waited 2 ms, and gave up 2"),
+        (["lost-write"], {"lost": 3}, "3 lost of 8 records"),
+        (["lost-write"], {"lost": 3, "is_settled": False}, "3 lost of 8 records"),
+        (["duplicate"], {}, "a guarantee does not hold: 8 records"),
+        ([], {"is_settled": False}, "incomplete, as the check did not finish: no loss found"),
+        ([], {"is_acknowledged": False}, "incomplete: no record was acknowledged"),
+    ],
+)
+def test_the_first_line_of_a_checked_kill_has_the_verdict(
+    anomalies: list[str], facts: dict[str, Any], beginning: str
+) -> None:
+    assert kill_verdict(report(*anomalies, **facts), kills=1).startswith(beginning)
 
 
 def test_rate_and_latencies_are_those_of_acknowledged_records() -> None:

@@ -1,0 +1,91 @@
+"""Says how far a cluster will recover without a command, so that a check waits only for that."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+
+from kcluster.basics.process_ids import COORDINATOR
+from kcluster.basics.wording import join_truncated
+from kcluster.observe.diagnosis.availability import NAMED_MAX
+from kcluster.observe.diagnosis.problems import ENDED
+from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
+from kcluster.supervisor_client.process_commands import process_names
+from kcluster.wire.bus import control as c
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RecoveryOutlook:
+    down: list[int]
+    """The processes that will not work again without a command."""
+    writable: set[int]
+    """The partitions of the topic that will take writes with acks=all, now or later."""
+    unwritable: list[PartitionStatus]
+    awaited: str
+    """What is still to come, such as "broker 2 to run again". Empty when the recovery is over."""
+    awaiting_restart: set[int]
+    """The processes that have ended, and that the supervisor is going to start."""
+
+    @property
+    def down_brokers(self) -> list[int]:
+        return [id for id in self.down if id != COORDINATOR]
+
+
+def foresee_recovery(
+    description: c.Description, snapshot: ClusterSnapshot, topic: str, restarted: Collection[int]
+) -> RecoveryOutlook:
+    """Return the outlook for the partitions of `topic`.
+
+    `restarted` has the processes whose restart the caller has asked for. It counts only if the
+    supervisor is of an earlier release, which does not say what it is going to start."""
+    lasting_faults = {fault.number for fault in description.faults if fault.ends_ms is None}
+    running: set[int] = set()
+    working: set[int] = set()
+    awaiting_restart: set[int] = set()
+    for info in description.processes:
+        id = info.state.id
+        state = info.state.state
+        comes_back = info.comes_back
+        if comes_back is None:
+            comes_back = id in restarted or state in ("running", "starting")
+        elif comes_back and state in ENDED and state != "failed":
+            awaiting_restart.add(id)
+        if state == "running":
+            running.add(id)
+        if comes_back and lasting_faults.isdisjoint(info.disabling_faults):
+            working.add(id)
+    if COORDINATOR not in working:
+        working &= running  # A broker that starts has to register with the coordinator.
+
+    partitions = [partition for partition in snapshot.partitions if partition.topic == topic]
+    writable = [partition for partition in partitions if _will_take_writes(partition, working)]
+    behind = [str(partition.tp) for partition in writable if _awaits_replica(partition, working)]
+    awaited = ""
+    if absent := sorted(working - running):
+        awaited = f"{process_names(absent)} to run again"
+    elif behind:
+        awaited = f"the ISR of {join_truncated(behind, NAMED_MAX)} to be complete"
+    return RecoveryOutlook(
+        down=sorted({info.state.id for info in description.processes} - working),
+        writable={partition.partition for partition in writable},
+        unwritable=[p for p in partitions if not _will_take_writes(p, working)],
+        awaited=awaited,
+        awaiting_restart=awaiting_restart & working,
+    )
+
+
+def _will_take_writes(partition: PartitionStatus, working: set[int]) -> bool:
+    if COORDINATOR in working:
+        return len(_working_replicas(partition, working)) >= partition.min_isr
+    # Without the coordinator, no leader is elected and no ISR changes.
+    is_isr_whole = working.issuperset(partition.isr) and not partition.is_below_min_isr
+    return partition.leader in working and is_isr_whole
+
+
+def _awaits_replica(partition: PartitionStatus, working: set[int]) -> bool:
+    is_missing = not _working_replicas(partition, working).issubset(partition.isr)
+    return is_missing and COORDINATOR in working
+
+
+def _working_replicas(partition: PartitionStatus, working: set[int]) -> set[int]:
+    return working.intersection(replica.broker for replica in partition.replicas)
