@@ -19,6 +19,7 @@ local_time         the times of events, for users
 event_traces       events as structs with typed fields
 failover_timeline  the steps of a failover, from events
 outages            what each fault did, from events
+write_stalls       the partitions whose steady writes a fault has stopped
 change_texts       says what a kill, a pause or a start has changed in leaders and ISRs
 outage_texts       describes an outage in one sentence
 partition_history  why a partition is as it is, from the journal of events

@@ -12,6 +12,7 @@ from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import broker_names, duration_text, pluralize
 from kcluster.observe.event_traces import Died, FaultSet, Signalled, trace_of
 from kcluster.observe.outages import FirstWriteAfterElection, Outage, OutageKind, PartitionDowntimes
+from kcluster.observe.write_stalls import STALL_MS, WriteStall
 
 WIDTH: Final = 110
 """Facts that would make a sentence longer than this are left out, the least important first."""
@@ -38,11 +39,16 @@ RETURNS: Final[dict[OutageKind, str]] = {
 keeps its connections."""
 
 
-def describe_outage(outage: Outage, width: int = WIDTH) -> str:
-    """Describe what began the outage, and what followed."""
+def describe_outage(outage: Outage, width: int = WIDTH, stall: WriteStall | None = None) -> str:
+    """Describe what began the outage, and what followed. A stall is never left out: the description
+    of a long fault is shortened for it."""
     text = describe_trigger(outage)
     between = ": "
-    for fact in outage_effects(outage):
+    facts = outage_effects(outage, stall)
+    if stall is not None:
+        room = max(1, width - len(between) - len(facts[0]))
+        text = text if len(text) <= room else f"{text[: room - 1]}…"
+    for fact in facts:
         if len(text) + len(between) + len(fact) <= width:
             text += between + fact
             between = ", "
@@ -69,15 +75,27 @@ def describe_trigger(outage: Outage) -> str:
     return f"{name} {outage.kind}{silently}"
 
 
-def outage_effects(outage: Outage) -> list[str]:
-    """List what followed from the outage, the most important first."""
-    state = len(outage.events) + outage.more, outage.is_over
+def outage_effects(outage: Outage, stall: WriteStall | None = None) -> list[str]:
+    """List what followed from the outage, the most important first. `stall` has the partitions that
+    still get no writes."""
+    is_stalled = stall is not None
+    state = len(outage.events) + outage.more, outage.is_over, is_stalled
     if outage.facts[0] != state:
-        outage.facts = state, list(_effect_texts(outage))
-    return outage.facts[1]
+        outage.facts = state, list(_effect_texts(outage, is_stalled=is_stalled))
+    facts = outage.facts[1]
+    return facts if stall is None else [_describe_stall(stall), *facts]
 
 
-def _effect_texts(outage: Outage) -> Iterator[str]:
+def _describe_stall(stall: WriteStall) -> str:
+    count = len(stall.partitions)
+    duration = duration_text(stall.shortest_ms, decimals=0)
+    if stall.longest_ms - stall.shortest_ms >= STALL_MS:
+        duration += f" to {duration_text(stall.longest_ms, decimals=0)}"
+    verb = "has" if count == 1 else "have"
+    return f"{pluralize(count, 'partition')} {verb} had no writes for {duration}"
+
+
+def _effect_texts(outage: Outage, *, is_stalled: bool) -> Iterator[str]:
     begun_ns = outage.begun_ns
     moved = outage.moved_leaders
     removed = outage.isr_removals
@@ -86,7 +104,8 @@ def _effect_texts(outage: Outage) -> Iterator[str]:
     if moved:
         moved_ns = max(moved.values()) - begun_ns
         yield f"{pluralize(len(moved), 'leader')} moved {after} {duration_text(moved_ns / 1e6)}"
-    if write := outage.latest_first_write:
+    write = outage.latest_first_write
+    if write is not None and not is_stalled:  # The longest gap is known only after the stall.
         yield from _describe_write_gap(outage, write)
     if outage.cut_records:
         yield f"{pluralize(outage.cut_records, 'record')} cut off"

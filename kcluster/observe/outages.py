@@ -78,7 +78,7 @@ REMOVALS: Final = (
 )
 """Causes for which a broker loses a leadership or its place in an ISR, against the user's will."""
 
-NO_FACTS: Final[tuple[tuple[int, bool], list[str]]] = ((0, False), [])
+NO_FACTS: Final[tuple[tuple[int, bool, bool], list[str]]] = ((0, False, False), [])
 """An empty cache for `Outage.facts`."""
 
 
@@ -148,8 +148,9 @@ class Outage:
         self.is_over = False
         self.last_ns = begun.monotonic_ns
         """The time of its last event."""
-        self.facts: tuple[tuple[int, bool], list[str]] = NO_FACTS
-        """The cache of `outage_effects`: ((number of events, is_over), its result for them)."""
+        self.facts: tuple[tuple[int, bool, bool], list[str]] = NO_FACTS
+        """The cache of `outage_effects`: ((number of events, is_over, whether writes are stalled),
+        the facts that follow from the events)."""
 
     def add(self, event: ClusterEvent) -> None:
         if event is self._last:
@@ -240,6 +241,12 @@ class OutageTracker:
         self._last: ClusterSnapshot | None = None
         self._min_isrs: dict[tuple[str, int], int] | None = None
         """`min.insync.replicas` of each partition in `_last`; None until an event needs it."""
+
+    @property
+    def current(self) -> Outage | None:
+        """The newest outage that goes on, or else the newest of all. None if there was none."""
+        outages = self.open or self.recent
+        return outages[-1] if outages else None
 
     def update(self, snapshot: ClusterSnapshot, events: Iterable[ClusterEvent]) -> None:
         """Apply the events since the last call. `snapshot` is the state after them."""

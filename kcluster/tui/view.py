@@ -23,7 +23,7 @@ from kcluster.observe.diagnosis.availability import find_effects, partition_name
 from kcluster.observe.diagnosis.problems import ENDED, Problem, diagnose, way_back
 from kcluster.observe.diagnosis.steps import Step
 from kcluster.observe.diagnosis.texts import describe_warnings
-from kcluster.observe.outages import OutageTracker
+from kcluster.observe.outages import Outage, OutageTracker
 from kcluster.observe.snapshot import (
     BrokerStatus,
     ClusterSnapshot,
@@ -34,6 +34,7 @@ from kcluster.observe.snapshot import (
     ServerState,
 )
 from kcluster.observe.watch import ClusterUpdate
+from kcluster.observe.write_stalls import StallTracker, WriteStall
 from kcluster.tui.keys import KeyBinding
 from kcluster.tui.overview.broker_lag_history import BrokerLagHistory
 from kcluster.tui.overview.load_figures import LoadState, OtherTerminalLoads
@@ -141,6 +142,8 @@ class View:
     """Snapshots of the last seconds, from which pages compute rates. The newest is last."""
     recent_events: deque[ClusterEvent] = field(default_factory=lambda: deque(maxlen=EVENTS_MAX))
     outages: OutageTracker = field(default_factory=OutageTracker)
+    stall: WriteStall | None = None
+    """The partitions whose writes a fault has stopped, at the time of `snapshot`."""
     selected: int = 1
     """The target of all keys for a process: a broker's id, or COORDINATOR. It is the process that
     the user has chosen, or the leader of the partition at which the user aims, or else the first
@@ -167,6 +170,7 @@ class View:
     done: deque[RecordedKeyPress] = field(default_factory=lambda: deque(maxlen=DONE_MAX))
     """What the user has done, the newest last."""
     companion: BackgroundLesson | None = None
+    _stalls: StallTracker = field(default_factory=StallTracker)
     _pending: list[ClusterEvent] = field(default_factory=list)
     _pending_snapshot: ClusterSnapshot | None = None
     _paused_ids: frozenset[int] = frozenset()
@@ -206,6 +210,11 @@ class View:
 
     def partition(self, topic: str, index: int | None) -> PartitionStatus | None:
         return self.snapshot.partition(topic, index) if self.snapshot is not None else None
+
+    def stall_of(self, outage: Outage) -> WriteStall | None:
+        """Return the stall if it belongs into the line of this outage. A stall may have several
+        causes, so it is shown with the outage that the Overview shows."""
+        return self.stall if outage is self.outages.current else None
 
     def available_keys(self, keys: Iterable[KeyBinding]) -> tuple[KeyBinding, ...]:
         """Return the keys that are offered for this kind of cluster."""
@@ -286,6 +295,9 @@ class View:
         self.problem = ""
         if self.companion is not None:
             self.companion.advance_lesson(update)
+        if update.snapshot.external is None:
+            # The tracker has to see when writes stop, also while the TUI is frozen.
+            self._stalls.update(update.snapshot, update.events)
         if self.is_frozen:
             self._pending_snapshot = update.snapshot
             self._pending = (self._pending + update.events)[-EVENTS_MAX:]
@@ -357,6 +369,7 @@ class View:
             self.note = ""
         if snapshot.external is None:
             self.outages.update(snapshot, events)
+            self.stall = self._stalls.find_stall()
             self._sample_traffic_and_cpu(snapshot)
         else:
             self._sample_record_rates(snapshot)

@@ -89,7 +89,7 @@ def test_a_key_ends_the_fault_or_the_outage_under_the_cursor(
 
 
 def test_long_facts_about_an_outage_are_wrapped(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(faults, "outage_effects", lambda _: ["word " * 30])
+    monkeypatch.setattr(faults, "outage_effects", lambda *_: ["word " * 30])
     view = view_with_outages()
     page = faults.OutageEvents(Top(view), view.outages.recent[-1])
     assert "".join(map(plain_text, page.draw(80, 20))).count("word") == 30

@@ -72,7 +72,8 @@ class Faults(ListPage[ActiveFault | Outage]):
         if not isinstance(row, Outage) or height < DETAILS_FROM:
             return []
         title = clean(describe_trigger(row))
-        return _facts_box(self.view, title, outage_effects(row), width, height)
+        texts = outage_effects(row, self.view.stall_of(row))
+        return _facts_box(self.view, title, texts, width, height)
 
     # --- keys -----------------------------------------------------------------------------
 
@@ -122,7 +123,7 @@ class OutageEvents(Events):
         return sorted(self._outage.events, key=lambda event: event.monotonic_ns)
 
     def lines_below_list(self, width: int, height: int) -> list[Line]:
-        texts = list(outage_effects(self._outage))
+        texts = list(outage_effects(self._outage, self.view.stall_of(self._outage)))
         if self._outage.more:
             texts.append(f"{self._outage.more:,} further events are not listed")
         return _facts_box(self.view, "what followed", texts, width, height)
@@ -143,8 +144,9 @@ def outage_line(view: View, outage: Outage, width: int, *, has_time: bool = True
     row = Row()
     if has_time:
         row.add(f"{figures.clock(outage.begun.at_ms, with_ms=False)} ", "dim")
-    if outage.is_over:
+    stall = view.stall_of(outage)
+    if outage.is_over and stall is None:
         row.add("over: ", "good")
     else:
         row.add(f"{view.symbols.warns} ", "bad")
-    return row.add(clean(describe_outage(outage, width - row.width))).line()
+    return row.add(clean(describe_outage(outage, width - row.width, stall))).line()

@@ -133,9 +133,10 @@ def panel_heights(view: View, rows: int, width: int, height: int) -> PanelHeight
 
 
 def _shown_outage(view: View) -> Outage:
-    """Return the newest outage that goes on, or else the newest of all. There has to be one."""
-    outages = view.outages.recent
-    return next((outage for outage in reversed(outages) if not outage.is_over), outages[-1])
+    """Return the outage that has a line. There has to be one."""
+    outage = view.outages.current
+    assert outage is not None
+    return outage
 
 
 def _newest_outage_line(view: View, width: int, *, is_active: bool) -> Line:
