@@ -40,6 +40,7 @@ from kcluster.tui.overview.broker_lag_history import BrokerLagHistory
 from kcluster.tui.overview.load_figures import LoadState, OtherTerminalLoads
 from kcluster.tui.overview.topic_sizes import TopicSizes
 from kcluster.tui.overview.traffic_history import TrafficHistory
+from kcluster.tui.overview.write_rates import write_rate
 from kcluster.tui.widgets.colours import EITHER, Palette
 from kcluster.tui.widgets.lines import Line, clean
 from kcluster.tui.widgets.names import Names
@@ -425,10 +426,13 @@ class View:
             self.traffic[broker.id].add_record_rate(rate, snapshot.at_ms, is_running=is_up)
 
     def records_per_s(self, partition: PartitionStatus) -> float | None:
-        """Return the write rate that was measured for a partition of an external cluster, or
-        None."""
-        external = self.external_status
-        if external is None or partition.leader in external.silent:
+        """Return the write rate of a partition, or None if it is not known."""
+        if self.snapshot is None:
+            return None
+        external = self.snapshot.external
+        if external is None:
+            return write_rate(partition, self.snapshot.at_ms, self.past)
+        if partition.leader in external.silent:
             return None
         return external.records_per_s.get(partition.topic, {}).get(partition.partition)
 

@@ -6,6 +6,7 @@ broker_figures      has the graphs and figures that both of them show
 broker_states       draws the states of the brokers in one line, for the other pages
 broker_lag_history  remembers the lag of a broker, and when it was killed or started
 traffic_history     computes the traffic and the CPU share of each second from counters
+write_rates         computes how fast the log of a partition grows
 topic_sizes         adds up the logs of each broker by topic
 partition_matrix    draws the partitions, with a cell for each replica
 matrix_layout       chooses the columns of that matrix

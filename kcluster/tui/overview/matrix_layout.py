@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import NamedTuple
 
 from kcluster.tui.overview.partition_rows import PartitionRows
@@ -28,6 +29,8 @@ NAME_BESIDE_BARS = 12
 """A long name is shortened down to this width to make room for the bars."""
 BAR_BESIDE_SIZE = 8
 """A replica's size is shown only if its bar keeps this width."""
+BAR_BESIDE_RATE = 8
+"""A local cluster has the column for the write rate only if the bars keep this width."""
 BAR_MAX = 60
 """The greatest width of the bar of a replica."""
 ROLE = 3
@@ -48,7 +51,6 @@ class MatrixLayout(NamedTuple):
     isr: int
     high_watermark: int
     rate: int
-    """Only an external cluster has the rate of records."""
     leader_size: int
     """An external cluster shows the leader's log size if the sizes of all replicas do not fit."""
     brokers: list[int]
@@ -68,23 +70,33 @@ def choose_layout(
 ) -> MatrixLayout:
     """Divide the inner width of the matrix. `is_below_min_isr` says whether any row that is shown
     is below `min.insync.replicas`. The high watermark gives way to the bars and the lag of the
-    replicas."""
-    without = _divide_width(view, rows, width, 0, is_below_min_isr=is_below_min_isr)
+    replicas. The write rate of a local cluster gives way to all other columns."""
+    divide = partial(_divide_width, view, rows, width, is_below_min_isr=is_below_min_isr)
+    least_rate = RATE if view.is_external else 0
+    without = divide(high_watermark=0, rate=least_rate)
     if width < WITH_HIGH_WATERMARK:
         return without
-    whole = _divide_width(view, rows, width, HIGH_WATERMARK, is_below_min_isr=is_below_min_isr)
-    keeps_parts = whole.lag == without.lag and bool(whole.bar) == bool(without.bar)
-    return whole if keeps_parts else without
+    usual = divide(high_watermark=HIGH_WATERMARK, rate=least_rate)
+    if usual.lag != without.lag or bool(usual.bar) != bool(without.bar):
+        return without
+    whole = divide(high_watermark=HIGH_WATERMARK, rate=RATE)
+    keeps_columns = (whole.name, whole.size, whole.cells) == (usual.name, usual.size, usual.cells)
+    return whole if keeps_columns and whole.bar >= BAR_BESIDE_RATE else usual
 
 
 def _divide_width(
-    view: View, rows: PartitionRows, width: int, high_watermark: int, *, is_below_min_isr: bool
+    view: View,
+    rows: PartitionRows,
+    width: int,
+    *,
+    high_watermark: int,
+    rate: int,
+    is_below_min_isr: bool,
 ) -> MatrixLayout:
     brokers = view.brokers
     has_bars = not view.is_external
     digits = max((len(str(broker.id)) for broker in brokers), default=1)
     leader = LEADER if width >= WITH_LEADER else 0
-    rate = RATE if view.is_external else 0
     isr_ids_width = min(ISR_MAX, rows.most_replicas * (digits + 1))
     isr = 1 + max(len(" none"), isr_ids_width)
     if is_below_min_isr:

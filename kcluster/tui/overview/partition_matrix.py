@@ -192,10 +192,18 @@ def _add_partition_columns(
     else:
         line.add(right(_high_watermark_text(partition, layout), layout.high_watermark))
     if layout.rate:
-        line.add(right(figures.records_rate(view.records_per_s(partition)), layout.rate))
+        rate, rate_style = _rate_text(view, partition)
+        line.add(right(rate, layout.rate), rate_style)
     if layout.leader_size:
         line.add(right(figures.size(partition.leader_replica.size), layout.leader_size))
     line.add(" ")
+
+
+def _rate_text(view: View, partition: PartitionStatus) -> Span:
+    """Return the write rate. The average would fall only slowly when a stall has begun."""
+    if view.stall is not None and partition.tp in view.stall.partitions:
+        return "0", "warn"
+    return figures.records_rate(view.records_per_s(partition)), ""
 
 
 def _high_watermark_text(partition: PartitionStatus, layout: MatrixLayout) -> str:

@@ -20,6 +20,7 @@ TERMS = (
     ("disk", "size of the broker's logs; the file system is shown when 90% full", None),
     ("in out", "bytes from producers and to consumers, without replication", "local"),
     ("clients", "open connections, and kcluster's own clients of the last ten seconds", "local"),
+    ("REC/S", "records written in a second, as an average of the last five seconds", "local"),
     ("REC/S", "records written in a second; of a broker, to the partitions it leads", "external"),
     ("polls", "a change that is undone between two polls is not seen", "external"),
     ("mouse", "a click does what Enter or the letter does; Shift lets you select text", None),

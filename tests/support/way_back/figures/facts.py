@@ -165,6 +165,12 @@ class Facts:
             return self.now.high_watermarks[self.partition]
         return min(replace(self, broker=id).log.end for id in self.metadata.isr)
 
+    def appends_per_s(self) -> float:
+        """Return how fast the longest log of the partition grows, also if it has no leader."""
+        return self.per_second(
+            lambda facts: max(replace(facts, broker=id).log.end for id in self.metadata.replicas)
+        )
+
     def held_back(self) -> list[str]:
         """Return the names of the partitions with an open transaction, and the counts that one
         transaction can have. Without a response for `paid-0`, the workload's transaction counts."""

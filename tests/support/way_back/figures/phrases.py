@@ -99,9 +99,9 @@ PHRASES = {
     ],
     "partitions": [
         "^partitions {user_partitions}",
-        "^PARTITION LEADER ISR HIGH-WM$",
+        "^PARTITION LEADER ISR HIGH-WM REC/S$",
         r"^broker \d size lag$",
-        "^{partition} {leader} {isr} {high_watermark}",
+        "^{partition} {leader} {isr} {high_watermark} {appends}",
         "^{role} {size} {replica_lag}",
         r"^\+ {topic} {partitions} partitions(?: {under_replicated} under-replicated)?",
     ],

@@ -136,6 +136,7 @@ FLOWS = {
     "broker_trend": Figure(FILES, SAME, Facts.broker_trend, f"{TREND}|in sync|not in ISR"),
     "reads": Figure(OFFSETS, RECORD_RATE, Facts.reads_per_s),
     "writes": Figure(OFFSETS, RECORD_RATE, Facts.writes_per_s),
+    "appends": Figure(FILES, RECORD_RATE, Facts.appends_per_s, f"<1|{AMOUNT}"),
     "no_writes": Figure(OFFSETS, SAME, lambda f: [] if f.writes_per_s() else "nothing", "nothing"),
     "no_reads": Figure(OFFSETS, SAME, lambda f: [] if f.reads_per_s() else "nothing", "nothing"),
     "outlook": Figure(OFFSETS, SAME, Facts.outlook, OUTLOOK),
