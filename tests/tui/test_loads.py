@@ -95,6 +95,19 @@ def test_a_verdict_begins_with_the_number_of_faults(count: int, text: str) -> No
     assert f"{text}  OK  lost 0" in picture(view, (120, 40))
 
 
+@pytest.mark.parametrize("size", [(80, 24), (120, 44)])
+def test_the_verdict_of_the_last_load_has_its_age(
+    monkeypatch: pytest.MonkeyPatch, size: tuple[int, int]
+) -> None:
+    view = examples.view_after_a_kill()
+    now_ms = view.snapshot.at_ms
+    view.other_loads.update([replace(published("one", 7, 1, 1.0, LOST), at_ms=now_ms - 40_000)])
+    assert "load 40s ago" in picture(view, size)
+    monkeypatch.setattr("kcluster.basics.clock.wall_ms", lambda: now_ms - 300_000)
+    view.load.update(LOST)
+    assert "load 5m ago" in picture(view, size)
+
+
 def test_the_load_of_this_screen_comes_first() -> None:
     view = examples.view_after_a_kill()
     view.other_loads.own.add(8)

@@ -222,5 +222,5 @@ def test_an_incomplete_verdict_shows_its_reason(tui: Tui, width: int, height: in
         faults_struck=1,
         incomplete_reasons=["the readers did not reach the end in 20 s, " * 9],
     )
-    tui.app.view.load = LoadState("over", report=report)
+    tui.app.view.load = LoadState("over", report=report, ended_ms=examples.NOON_MS - 300_000)
     assert "INCOMPLETE lost 0 the readers did not" in tui.words(width, height)

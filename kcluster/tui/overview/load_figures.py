@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
+from kcluster.basics import clock
 from kcluster.tools.chaos.load.status_files import (
     LoadPhase,
     PublishedFigures,
@@ -22,6 +23,8 @@ class LoadState:
     rate: float | None = None
     """Records per second. None until the load has reported twice."""
     report: PublishedVerdict | None = None
+    ended_ms: int = 0
+    """The wall clock time of `report`."""
     problem: str = ""
     command: str = ""
 
@@ -29,6 +32,7 @@ class LoadState:
         if isinstance(latest, PublishedVerdict):
             self.phase = "over"
             self.report = latest
+            self.ended_ms = clock.wall_ms()
             return
         before = self.figures
         if before is not None and latest.seconds > before.seconds:
@@ -76,3 +80,4 @@ class OtherTerminalLoads:
         self.newest.update(load.figures)
         if load.verdict is not None:
             self.newest.update(load.verdict)
+            self.newest.ended_ms = load.at_ms  # The load may have ended before this TUI began.

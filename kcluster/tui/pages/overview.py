@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from kcluster.basics.process_ids import COORDINATOR
+from kcluster.basics.wording import short_duration
 from kcluster.observe.outages import Outage
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tools.chaos.load.status_files import PublishedLoad, list_loads
@@ -150,11 +151,21 @@ def _newest_outage_line(view: View, width: int, *, is_active: bool) -> Line:
 
 def _load_panel_title(view: View) -> str:
     if view.shown_load.phase == "over":
-        return "last load"
+        assert view.snapshot is not None
+        return f"last load {short_duration(view.snapshot.at_ms - view.shown_load.ended_ms)} ago"
     if view.shown_load is view.load:
         return "load"
     count = view.other_loads.count
     return "load in another terminal" + (f" (+{count - 1} more)" if count > 1 else "")
+
+
+def _load_label(view: View, width: int) -> str:
+    """Return the text before the figures of a load that has no box. In a narrow terminal, the
+    figures and the advice of a verdict need the room."""
+    title = _load_panel_title(view)
+    if width >= WIDE:
+        return f" {title} "
+    return " load " if view.shown_load.is_running else f" {title.removeprefix('last ')}"
 
 
 class Overview(Page):
@@ -221,8 +232,7 @@ class Overview(Page):
             load = [status_lines.load_line(view, view.shown_load, width - 2)]
             lines += draw_box(_load_panel_title(view), load, width, 3, view.symbols, hint=hint)
         elif room.load:
-            is_short = width < WIDE and view.shown_load.is_running
-            label = " load " if is_short else f" {_load_panel_title(view)} "
+            label = _load_label(view, width)
             figures = status_lines.load_line(view, view.shown_load, width - len(label))
             lines.append(((label, "label"), *figures))
         return lines + status_lines.missing_info_lines(view, width, room.unknown)
