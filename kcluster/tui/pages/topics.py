@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from kcluster.basics.wording import short_duration
+from kcluster.basics.wording import pluralize, short_duration
 from kcluster.config.topics import TOPIC_SETTINGS
 from kcluster.errors import KclusterError
 from kcluster.tui import keys
@@ -218,6 +218,11 @@ class Topics(ListPage[TopicFigures]):
         snapshot = self.view.snapshot
         return bool(self._defaults or (snapshot is not None and snapshot.topic_settings))
 
+    def _may_have_fewer_records(self, topic: TopicFigures) -> bool:
+        """Return whether compaction may have removed some records that `topic.records` counts."""
+        settings = {**self._defaults, **topic.settings}
+        return bool(topic.records) and "compact" in settings.get("cleanup.policy", "")
+
     def _name_width(self, width: int) -> int:
         """Return the width of the name column. A long name takes space from the last column."""
         rest = width - sum(column.width for column in self._columns)
@@ -250,12 +255,15 @@ class Topics(ListPage[TopicFigures]):
         else:
             replicas = str(topic.replication_factor)
             how = style
+        records = figures.short_count(topic.records)
+        if self._may_have_fewer_records(topic):
+            records = f"<={records}"
         values = (
             (str(len(topic.partitions)), style),
             (replicas, how),
             (figures.records_rate(topic.records_per_s), style),
             (figures.size(topic.bytes_per_s), style),
-            (figures.short_count(topic.records), style),
+            (records, style),
             (figures.size(topic.size), style),
         )
         for column, (text, text_style) in zip(COLUMNS, values, strict=True):
@@ -284,7 +292,12 @@ class Topics(ListPage[TopicFigures]):
             rows.append(((" settings  ", "label"), (clean(settings_text), "")))
         if subjects := subjects_of(topic.name, self._subjects):
             rows.append(((" subjects  ", "label"), (clean("  ".join(subjects)), "")))
-        rows += partition_rows(topic, width - 2, room - 1 - bool(subjects))
+        has_note = self._may_have_fewer_records(topic)
+        if has_note:
+            offsets = pluralize(topic.records or 0, "offset")
+            note = f"{offsets}, of which compaction may have left far fewer"
+            rows.append(((" records   ", "label"), (note, "")))
+        rows += partition_rows(topic, width - 2, room - 1 - bool(subjects) - has_note)
         return draw_box(clean(topic.name), rows, width, len(rows) + 2, self.view.symbols)
 
     # --- keys -----------------------------------------------------------------------------
@@ -320,7 +333,8 @@ class Topics(ListPage[TopicFigures]):
 
     def on_delete(self) -> None:
         if (topic := self.selected_row()) is not None:
-            actions.ask_to_delete(self.host, topic)
+            is_compacted = self._may_have_fewer_records(topic)
+            actions.ask_to_delete(self.host, topic, is_compacted=is_compacted)
 
     def on_clean_up(self) -> None:
         if (topic := self.selected_row()) is not None:

@@ -180,7 +180,7 @@ def _may_delete_more_records(before: Mapping[str, str], after: Mapping[str, str]
     return any(policy and policy not in before["cleanup.policy"] for policy in policies)
 
 
-def ask_to_delete(host: PageHost, topic: TopicFigures) -> None:
+def ask_to_delete(host: PageHost, topic: TopicFigures, *, is_compacted: bool = False) -> None:
     action = admin_action(
         view=host.view,
         command="topic delete",
@@ -191,6 +191,8 @@ def ask_to_delete(host: PageHost, topic: TopicFigures) -> None:
     )
     partitions = pluralize(len(topic.partitions), "partition")
     records = "records" if topic.records is None else pluralize(topic.records, "record")
+    if is_compacted:
+        records = f"up to {records}"
     facts = [f"its {records} in {partitions} cannot be restored"]
     if topic.is_internal:
         facts.append("the brokers keep the state of groups or transactions in it")

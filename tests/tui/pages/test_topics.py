@@ -37,6 +37,18 @@ def test_the_picture_of_the_topics(screen: Screen, size: tuple[int, int]) -> Non
     assert lines.index(topic_line) < next(i for i, line in enumerate(lines) if "__consumer" in line)
 
 
+@pytest.mark.parametrize("is_default", [False, True])
+def test_the_offsets_of_a_compacted_topic_are_only_a_bound_for_its_records(
+    screen: Screen, is_default: bool
+) -> None:
+    settings = screen.defaults if is_default else screen.settings.setdefault("audit", {})
+    settings["cleanup.policy"] = "compact,delete"
+    dialog = screen.see(SMALL, "T", ["compact", "offsets, of which"], "d")
+    assert " <=51 " in screen.pictures[0]
+    assert "51 offsets, of which compaction may have left far fewer" in screen.pictures[0]
+    assert "its up to 51 records" in dialog
+
+
 @pytest.mark.extended
 @pytest.mark.parametrize(
     ("keys", "command"),
