@@ -7,6 +7,7 @@ import pytest
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import duration_text
 from kcluster.tui.groups.lag_history import CELL_MS, LagHistory
+from kcluster.tui.groups.rows import graph_scale
 
 TP = TopicPartition("orders", 0)
 
@@ -135,6 +136,15 @@ def test_the_graph_has_gaps_where_nobody_watched() -> None:
     for cell, lag in ((0, 5), (0, 9), (1, 7), (4, 3)):
         lag_history.add(cell * CELL_MS + lag, {TP: 100 - lag}, {TP: 100}, {})
     assert lag_history.graph_values(6) == [None, 5, 7, None, None, 3]
+
+
+def test_the_scale_of_the_graph_covers_the_lag_beside_it() -> None:
+    lag_history = LagHistory()
+    for at_ms, lag in ((0, 222), (1_000, 334)):
+        lag_history.add(at_ms, {TP: 1_000}, {TP: 1_000 + lag}, {})
+    assert (lag_history.lag, graph_scale(lag_history, 12)) == (334, 334)
+    lag_history.add(2_000, {TP: 1_300}, {TP: 1_400}, {})
+    assert graph_scale(lag_history, 12) == 334, "a commit does not change the scale"
 
 
 def test_a_long_watch_keeps_a_bounded_number_of_samples() -> None:

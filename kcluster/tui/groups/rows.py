@@ -86,8 +86,12 @@ def lag_graph(lag_history: LagHistory, width: int, symbols: Symbols, height: int
 
 
 def graph_scale(lag_history: LagHistory, width: int) -> int:
-    """Return the lag for which the highest bar of a graph stands."""
-    return max([LOW, *(lag or 0 for lag in lag_history.graph_values(width))])
+    """Return the lag for which the full height of a graph stands.
+
+    A bar shows the lowest lag of its time, so the lag beside the graph is often above all bars. The
+    scale covers all recent samples, so that it does not change with each commit."""
+    bars = (lag or 0 for lag in lag_history.graph_values(width))
+    return max([LOW, *bars, *(sample.lag for sample in lag_history.samples)])
 
 
 def graph_width(width: int) -> int:
