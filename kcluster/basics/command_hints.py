@@ -228,14 +228,20 @@ def remember_command_line(arguments: Sequence[str]) -> None:
     for index, word in enumerate(arguments if has_bootstrap else ()):
         if word.partition("=")[0] in CONNECTION_OPTIONS:
             has_value = word != "--tls" and "=" not in word
-            _connection += tuple(arguments[index : index + 1 + has_value])
+            _connection += _option_at(arguments, index, has_value=has_value)
         elif word.startswith("--registry"):
-            words = arguments[index : index + 1 + ("=" not in word)]
+            words = _option_at(arguments, index, has_value="=" not in word)
             _registry += tuple(map(without_password, words))
     remember_cluster_option(
         _find_option(arguments, "b", "--bootstrap") or _find_option(arguments, "c", "--cluster"),
         has_file=any(word.startswith("--client-config") for word in _connection),
     )
+
+
+def _option_at(arguments: Sequence[str], index: int, *, has_value: bool) -> tuple[str, ...]:
+    """Return an option with its value, or nothing if the line ends before that value."""
+    end = index + 1 + has_value
+    return tuple(arguments[index:end]) if end <= len(arguments) else ()
 
 
 def remember_cluster_option(target: tuple[str, ...], *, has_file: bool) -> None:

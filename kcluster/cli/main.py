@@ -90,19 +90,10 @@ def run(arguments: list[str], root_cache: dict[str, Any] | None = None) -> int:
             raise
         from kcluster.cli.framework import output
 
-        problem = refused
         if isinstance(refused, InvalidInput) and script is None:
-            from kcluster.cli.framework import suggest
-
-            target = command_hints.current_cluster_option()
-            if target[:1] == ("-c",) and "=" in target[1]:
-                problem = suggest.misused_c_option_error(arguments, target[1])
-            elif command != "test-app":  # The options of test-app often have passwords.
-                refused.hint = suggest.expand_hint_to_command(
-                    refused.hint, refused.value, arguments
-                )
-        output.print_error(problem)
-        return getattr(problem, "exit_code", 1)
+            return _refuse_line(_explain_invalid_input(refused, arguments), arguments)
+        output.print_error(refused)
+        return getattr(refused, "exit_code", 1)
     except BrokenPipeError:
         # The program that reads our output has exited, as in `kcluster consume orders | head`.
         sys.stderr.close()
@@ -137,6 +128,28 @@ def _run_script(name: str, words: list[str]) -> int:
 
     gc.enable()
     return run_script(name, words)
+
+
+def _refuse_line(error: UsageError, arguments: list[str]) -> int:
+    """Print why a line of kcluster's own commands is refused, and return the exit code."""
+    from kcluster.cli.framework import help_examples, output
+
+    output.print_error(error, help_examples.examples_for_hint(error.hint, arguments))
+    return error.exit_code
+
+
+def _explain_invalid_input(refused: UsageError, arguments: list[str]) -> UsageError:
+    """Return the error for a line that its command refuses, with a whole line as its hint if one
+    can be found."""
+    from kcluster.basics.command_hints import current_cluster_option
+    from kcluster.cli.framework import suggest
+
+    target = current_cluster_option()
+    if target[:1] == ("-c",) and "=" in target[1]:
+        return suggest.misused_c_option_error(arguments, target[1])
+    if _command_name(arguments) != "test-app":  # The options of test-app often have passwords.
+        refused.hint = suggest.expand_hint_to_command(refused.hint, refused.value, arguments)
+    return refused
 
 
 def _explain_surroundings(problem: OSError | UnicodeEncodeError) -> UsageError:
@@ -217,7 +230,7 @@ def _run_command(command: str, arguments: list[str], root_cache: dict[str, Any])
             args=arguments, prog_name="kcluster", standalone_mode=False, default_map=defaults
         )
     except ClickException as problem:
-        from kcluster.cli.framework import output, spellings
+        from kcluster.cli.framework import spellings
 
         if (own := spellings.exact_spelling(arguments)) != arguments:
             return own
@@ -225,7 +238,7 @@ def _run_command(command: str, arguments: list[str], root_cache: dict[str, Any])
             sys.stderr.write(f"{problem.format_message()}\n")
         else:
             words = line_parts.without_program(root, arguments)
-            output.print_error(_explain_click_error(problem, words, root))
+            _refuse_line(_explain_click_error(problem, words, root), words)
         return EXIT_USAGE
     except typer.Abort:
         return EXIT_INTERRUPTED

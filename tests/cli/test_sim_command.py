@@ -18,6 +18,7 @@ import pytest
 from kcluster.cli import main
 from kcluster.sim.mutants.catalog import ALL_MUTANTS
 from kcluster.sim.trial import SimTrial, TrialOutcome, run
+from tests.support.cli.parsing import without_examples
 from tests.support.waiting import wait_until
 
 SHORT = ["--fault-ms", "500"]
@@ -218,7 +219,7 @@ def test_wrong_use_says_what_and_what_next(
     assert captured.out == ""
     assert captured.err.startswith("error: ")
     assert message in captured.err
-    assert len(captured.err.splitlines()) <= 3
+    assert len(without_examples(captured.err)) <= 3
 
 
 def test_help_comes_without_the_simulation() -> None:

@@ -29,6 +29,7 @@ printer                prints the result of a command as text or as JSON
 table                  lays out a table without importing rich
 spellings              rewrites the commands and options of other tools as ours
 suggest                corrects wrong command lines
-other_tool_commands    has the tables of these spellings
+help_examples          finds the examples that an error prints if no line can be suggested
+other_tool_commands    has the tables of the spellings of other tools
 completion_candidates  finds what a shell offers for completion
 """

@@ -173,15 +173,19 @@ def first_printed_error() -> KclusterError | None:
     return _first_error
 
 
-def print_error(problem: KclusterError) -> None:
+def print_error(problem: KclusterError, examples: Sequence[str] = ()) -> None:
     """Print an error in up to three lines: what happened, why, and what to try. A reason that has
-    several lines is indented, so that none of them can pass for the hint."""
+    several lines is indented, so that none of them can pass for the hint. So are the `examples`,
+    which are command lines that come before the hint."""
     global _first_error  # noqa: PLW0603 - there is one command line in a process
     _first_error = _first_error or problem
     if isinstance(problem, UsageError):
         why = problem.why.split("\n")
         why = [f"  {part}" for part in why] if why[1:] else why
-        lines = [f"error: {problem.what}", *why, problem.hint and f"try: {problem.hint}"]
+        lines = [f"error: {problem.what}", *why]
+        if examples:
+            lines += ["examples:", *(f"  {example}" for example in examples)]
+        lines.append(problem.hint and f"try: {problem.hint}")
     elif isinstance(problem, ApiError):
         lines = [f"error: {problem.message or problem.code.name}", problem.code.name]
     else:

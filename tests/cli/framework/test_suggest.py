@@ -127,7 +127,7 @@ def test_the_command_that_was_meant_is_suggested(
     assert main.run(line.split(), ROOTS) == 2
     stderr = capsys.readouterr().err.splitlines()
     assert stderr[-1] == f"try: kcluster {suggestion}"
-    assert len(stderr) == 3
+    assert len(stderr) == 3 or (stderr[2] == "examples:" and "--help" in suggestion)
     assert "--help" in suggestion or COMMAND_TREE.accepts(shlex.split(suggestion))
 
 

@@ -14,6 +14,7 @@ from kcluster.cli import main
 from kcluster.cli.framework import output, supervisor_prestart
 from kcluster.cli.framework.options import parse_broker_ids, parse_duration_ms, parse_settings
 from kcluster.errors import UsageError
+from tests.support.cli.parsing import without_examples
 
 
 @pytest.fixture(autouse=True)
@@ -103,7 +104,7 @@ def test_an_error_says_what_happened_why_and_what_to_try(
     assert captured.out == ""
     assert captured.err.startswith("error: ")
     assert message in captured.err
-    assert len(captured.err.splitlines()) == 3
+    assert len(without_examples(captured.err)) == 3
     assert "Traceback" not in captured.err
 
 
@@ -123,7 +124,7 @@ def test_the_three_parts_of_an_error_are_printed_on_lines_of_their_own(
 def test_an_option_without_its_value_is_explained(capsys: pytest.CaptureFixture[str]) -> None:
     assert main.run(["topic", "create", "orders", "--partitions"]) == 2
     assert main.run(["status", "--watch=3"]) == 2
-    lines = capsys.readouterr().err.splitlines()
+    lines = without_examples(capsys.readouterr().err)
     assert "--partitions" in lines[0]
     assert lines[1].endswith("kcluster topic create --help")
     assert "--watch" in lines[2]

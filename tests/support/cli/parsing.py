@@ -72,3 +72,8 @@ def examples_of(command: Any) -> Iterator[str]:
                     yield re.sub(r"\s+# .*", "", line)
     for below in getattr(command, "commands", {}).values():
         yield from examples_of(below)
+
+
+def without_examples(errors: str) -> list[str]:
+    """The lines of printed errors, except for the examples in them."""
+    return re.sub(r"examples:\n(  .*\n)+", "", errors).splitlines()
