@@ -122,6 +122,8 @@ OPTIONS: Final[dict[str, str]] = {
     # clusters
     "--nodes": Exact("--brokers"), "--data-dir": Exact("--dir"), "up --name": Exact("--cluster"),
     "--background": Exact("--detach"), "--daemon": Exact("--detach"),
+    # brokers
+    "kill-broker --for": "--restart-after",
 }  # fmt: skip
 """The kcluster option for each option of another tool, if the command has no option of that name.
 "" means that the option can be left out, because kcluster always behaves like that. An entry that

@@ -354,6 +354,28 @@ def _without_auth_options(words: Sequence[str], command: Any) -> Words:
     return line
 
 
+def stop_signal_error(arguments: Sequence[str]) -> UsageError | None:
+    """Return the error for `kill-broker --signal STOP`, or None for any other line. It suggests
+    `pause-broker` for the same brokers."""
+    if list(arguments[:1]) != ["kill-broker"]:
+        return None
+    commands = CommandTree(command_loader.cached_commands())
+    parts = split_line(commands.find(["kill-broker"]).command, arguments[1:])
+    signals = [str(part.value).upper() for part in parts if part.flags == ("--signal",)]
+    if {"STOP", "SIGSTOP"}.isdisjoint(signals):
+        return None
+    pause_options = options_by_flag(commands.find(["pause-broker"]).command)
+    words: Words = []
+    for part in parts:
+        if part.flags == ("--restart-after",) and part.value:
+            words += ["--for", part.value]
+        elif all(flag in pause_options for flag in part.flags):
+            words += part.words
+    line = commands.best_suggestion([CommandCandidate(["pause-broker"], [], words)])
+    why = "it sends KILL, TERM or INT; pause-broker suspends a broker with STOP"
+    return _error_with_suggestion("kill-broker does not send the signal STOP", why, line)
+
+
 def misused_c_option_error(arguments: Sequence[str], value: str) -> UsageError:
     """Return the error for `-c retention.ms=1000`, because -c sets a config in rpk."""
     line: Words = []

@@ -47,6 +47,11 @@ DELETING = {name for name, traits in TRAITS.items() if traits.deletes}
         ("create", "up"),
         ("reset billing", "group reset billing --to earliest --dry-run"),
         ("kill -c other", "kill-broker -c other 2"),
+        ("kill-broker 1 --for 5s", "kill-broker 1 --restart-after 5s"),
+        ("kill-broker --signal STOP", "pause-broker 2"),
+        ("kill-broker 1 --signal=sigstop --for 5s -c other", "pause-broker 1 --for 5s -c other"),
+        ("kill-broker 3 --signal STOP --restart-after 2s", "pause-broker 3 --for 2s"),
+        ("kill-broker --random --signal STOP --wait elected", "pause-broker --random"),
         # What deletes data is suggested only for what was named.
         ("destroy", "purge --help"),
         ("destroy -c other", "purge -c other"),
