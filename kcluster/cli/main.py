@@ -203,7 +203,7 @@ def _run_command(command: str, arguments: list[str], root_cache: dict[str, Any])
     import typer
 
     from kcluster.basics.command_hints import COMMANDS, remember_command_line
-    from kcluster.cli.framework import command_loader, line_parts
+    from kcluster.cli.framework import command_loader, line_parts, single_dash
     from kcluster.cli.framework.parameters import ClickException
     from kcluster.errors import EXIT_INTERRUPTED, EXIT_USAGE
 
@@ -217,13 +217,20 @@ def _run_command(command: str, arguments: list[str], root_cache: dict[str, Any])
     parts = line_parts.split_line(root, arguments)
     if line := _with_debug_first(parts):
         return line
-    remember_command_line(line_parts.searchable_words(parts))
+    # After `-count 3`, hints must not name a cluster `ount`.
+    meant_parts = line_parts.split_line(root, single_dash.with_two_dashes(root, arguments))
+    remember_command_line(line_parts.searchable_words(meant_parts))
     flags = line_parts.flags_of(parts)
     is_help = not line_parts.HELP_FLAGS.isdisjoint(flags)
     if arguments[:2] == ["chaos", "run"] and not is_help:
         from kcluster.tools.chaos.reports import last_verdict
 
         last_verdict.discard_report(None)  # The options may be refused before the command runs.
+    if option := single_dash.find_long_option(root, arguments):
+        from kcluster.cli.framework import suggest
+
+        words = line_parts.without_program(root, arguments)
+        return _refuse_line(suggest.single_dash_error(option, words), words)
     try:
         # The help needs no values, and would list an environment variable for each option.
         defaults = None if is_help else _config_defaults(root, arguments, flags)

@@ -5,6 +5,7 @@ command_loader         finds the module of a command
 traits                 declares whether a command only reads, deletes data, or asks first
 parameters             declares options and arguments, and reads their values
 line_parts             tells the options of a command line from its values and arguments
+single_dash            finds long options that were typed with one dash
 numbers                reads the values that are numbers, sizes and durations
 options                declares options that several commands have
 broker_selectors       declares and parses the options that select brokers

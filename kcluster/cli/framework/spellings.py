@@ -174,7 +174,7 @@ def _with_json_lines(option: Words, command: Any) -> Words:
     return option
 
 
-def _listed_option(name: Words, flag: str, command: Any) -> str | None:
+def listed_option(name: Words, flag: str, command: Any) -> str | None:
     """Return the entry of `OPTIONS` for this option, if the command has what it names."""
     keys = (" ".join([*name[:count], flag]) for count in (2, 1, 0))
     own = next((OPTIONS[key] for key in keys if key in OPTIONS), None)
@@ -188,13 +188,13 @@ def _listed_option(name: Words, flag: str, command: Any) -> str | None:
 
 
 def _exact_option(name: Words, flag: str, command: Any) -> str | None:
-    own = _listed_option(name, flag, command)
+    own = listed_option(name, flag, command)
     return own if isinstance(own, Exact) else None
 
 
 def guess_option(name: Words, flag: str, command: Any) -> str | None:
     """Return what may be meant by an option that the command lacks, also by a misspelt one."""
-    own = _listed_option(name, flag, command)
+    own = listed_option(name, flag, command)
     if own is not None or not flag.startswith("--"):
         return own
     long = [own for own in options_by_flag(command) if own.startswith("--")]

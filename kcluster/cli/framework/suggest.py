@@ -24,7 +24,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from kcluster.basics.command_hints import COMMANDS, CONNECTION_OPTIONS, resolve_aliases, shell_quote
-from kcluster.cli.framework import command_loader
+from kcluster.cli.framework import command_loader, single_dash
 from kcluster.cli.framework.line_parts import (
     HELP_FLAGS,
     Part,
@@ -114,6 +114,8 @@ class CommandTree(NamedTuple):
         command, _, rest = resolved = self.find(words)
         if resolved.has_subcommands or HELP_FLAGS & flags_of(split_line(command, rest)):
             return False
+        if single_dash.find_long_option(self.root, words):
+            return False
         try:
             params = command.make_context(command.name, rest).params
             parse_process_ids(params.get("ids") or str(params.get("id") or "").split(), ())
@@ -127,7 +129,16 @@ class CommandTree(NamedTuple):
         command = self.find(name).command
         if hasattr(command, "commands"):
             return words
-        return translate_options(name, words, command, guess_option)
+        guessed = translate_options(name, words, command, guess_option)
+        corrected = single_dash.with_two_dashes(self.root, [*name, *guessed])[len(name) :]
+        # The second dash may have made a word the option of another tool.
+        return translate_options(name, corrected, command, guess_option)
+
+    def corrected_or_help(self, name: Words, words: Words) -> Words:
+        """Return the line with the options that may be meant if it is valid, and otherwise the line
+        for the command's help."""
+        line = [*name, *self.with_guessed_options(name, words)]
+        return line if self.accepts(line) else [*name, "--help"]
 
     def best_suggestion(self, candidates: Sequence[CommandCandidate]) -> Words:
         """Return the first valid candidate, if necessary with renamed options or example arguments.
@@ -314,9 +325,7 @@ def unknown_option_error(option: str, arguments: Sequence[str], context: Any) ->
         return None
     if isinstance(own_name, Advice):
         return refuse(own_name, [*name, "--help"])
-    line = [*name, *commands.with_guessed_options(name, rest)]
-    if not commands.accepts(line):
-        line = [*name, "--help"]
+    line = commands.corrected_or_help(name, rest)
     if own_name == ARGUMENT:
         return refuse("the name is an argument here", line)
     if not own_name:
@@ -324,6 +333,15 @@ def unknown_option_error(option: str, arguments: Sequence[str], context: Any) ->
     if isinstance(own_name, Exact):
         return refuse(f"it is called {own_name!r} here", line)
     return refuse(f"the closest option is {own_name!r}", line)
+
+
+def single_dash_error(option: str, arguments: Sequence[str]) -> UsageError:
+    """Return the error for a long option that was typed with one dash, such as `-key`."""
+    commands = CommandTree(command_loader.cached_commands())
+    _, name, rest = commands.find(list(arguments))
+    why = f"a long option has two dashes, as in '-{option}'"
+    line = commands.corrected_or_help(name, rest)
+    return _error_with_suggestion(f"there is no option {option!r}", why, line)
 
 
 def _with_confirm_option(name: Words, rest: Words, context: Any) -> Words:
