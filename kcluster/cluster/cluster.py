@@ -52,6 +52,7 @@ from kcluster.cluster.operations.reassigner import ReassignmentProgress
 from kcluster.cluster.operations.reassignment_plan import Move
 from kcluster.cluster.operations.repair import repair
 from kcluster.cluster.operations.restart import RestartedBroker, rolling_restart
+from kcluster.cluster.operations.restore import restore_snapshot
 from kcluster.cluster.owned_supervisor import OwnedSupervisor
 from kcluster.cluster.process_control import FailoverResult, KillOptions
 from kcluster.cluster.process_lookup import PartitionName, PartitionOrTopic, RoleSelector
@@ -939,13 +940,18 @@ class Cluster(OldClusterAliases):
 
         Clients lose their connections, and continue in the restored cluster. Only producers with a
         transactional id have to be created anew. `bootstrap` then has the brokers of the snapshot.
-        No other thread may use this object meanwhile."""
+        No other thread may use this object meanwhile.
+
+        Stop the consumers of groups that are newer than the snapshot first, because they can skip
+        records. The logger `kcluster.cluster` warns of each such group."""
         permit = permit_deletion(self.directory, "snapshot restore", self._caller)
         self._connection.close_cached_clients()
         try:
-            self._local.control.restore_snapshot(permit, c.RestoreSnapshot(name))
+            warnings = restore_snapshot(permit, self._local.control, c.RestoreSnapshot(name))
         finally:
             self._reload_addresses()
+        for warning in warnings:
+            _warn(warning)
 
     @checks_arguments
     def delete_snapshot(self, name: str = REQUIRED, **old_names: Unpack[OldSnapshotName]) -> None:

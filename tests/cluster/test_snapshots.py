@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
+import shlex
 import subprocess
 import threading
-from typing import Self
+from collections.abc import Iterator
+from typing import Any, Self
 
 import msgspec
 import pytest
@@ -219,3 +222,102 @@ def test_after_a_restore_bootstrap_has_the_brokers_of_the_snapshot(cluster: Clus
     assert cluster.bootstrap != before
     cluster.restore(snapshot)
     assert cluster.bootstrap == before
+
+
+@contextlib.contextmanager
+def stock_consumer(cluster: Cluster, group: str, topic: str, protocol: str) -> Iterator[Any]:
+    """Yield a consumer of confluent-kafka with its defaults, once it has its partitions."""
+    from confluent_kafka import Consumer
+
+    settings = {"group.id": group, "group.protocol": protocol, "log_level": 0}
+    consumer = Consumer({"bootstrap.servers": cluster.bootstrap, **settings})
+    early_records = []
+    try:
+        consumer.subscribe([topic])
+        while not consumer.assignment():
+            early_records += consumer.consume(100, 0.05)
+        yield consumer, early_records
+    finally:
+        consumer.close()
+
+
+def warnings_of(done: subprocess.CompletedProcess[str]) -> list[str]:
+    assert done.returncode == 0, done.stderr
+    return [line for line in done.stderr.splitlines() if line.startswith("warning: ")]
+
+
+def run_remedy(warning: str) -> None:
+    _, command, _ = warning.split("`")
+    words = shlex.split(command)
+    done = commands.kcluster(*words[words.index("group") :])
+    assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_a_restore_warns_of_a_newer_group_and_its_remedy_brings_all_records(
+    cluster: Cluster, protocol: str
+) -> None:
+    orders = cluster.topic("orders")
+    orders.send("before")
+    snapshot = cluster.snapshot()
+    with stock_consumer(cluster, "new group", "orders", protocol):
+        [warning] = warnings_of(kcluster(cluster, "snapshot", "restore", snapshot, "-q"))
+        assert "group new group " in warning
+        orders.send("after")
+    run_remedy(warning)
+    with stock_consumer(cluster, "new group", "orders", protocol) as (consumer, records):
+        while len(records) < 2:
+            records += consumer.consume(2, 0.05)
+    assert [record.value() for record in records] == [b"before", b"after"]
+
+
+@pytest.mark.extended
+def test_the_remedy_for_a_newer_share_group_brings_all_records(cluster: Cluster) -> None:
+    jobs = cluster.topic("jobs")
+    snapshot = cluster.snapshot()
+    with cluster.share_consumer("jobs", group="workers") as worker:
+        while not worker.assignment:
+            worker.poll(50)
+        [warning] = warnings_of(kcluster(cluster, "snapshot", "restore", snapshot))
+        jobs.send("after")
+    run_remedy(warning)
+    with cluster.share_consumer("jobs", group="workers") as worker:
+        assert [record.value for record in worker.poll(20_000)] == [b"after"]
+
+
+@pytest.mark.extended
+def test_a_restore_does_not_warn_of_saved_or_stopped_groups(cluster: Cluster) -> None:
+    cluster.topic("orders").send("before")
+    kcluster(cluster, "group", "reset", "committed", "--topic", "orders", "--to", "earliest")
+    with (
+        stock_consumer(cluster, "classic", "orders", "classic"),
+        stock_consumer(cluster, "modern", "orders", "consumer"),
+    ):
+        snapshot = cluster.snapshot()
+        with stock_consumer(cluster, "stopped", "orders", "classic"):
+            pass
+        with stock_consumer(cluster, "committed", "orders", "classic"):
+            assert warnings_of(kcluster(cluster, "snapshot", "restore", snapshot)) == []
+
+
+@pytest.mark.extended
+def test_the_method_logs_the_warning(cluster: Cluster, caplog: pytest.LogCaptureFixture) -> None:
+    """The remedy has no `group reset`, because the snapshot lacks the topic too."""
+    snapshot = cluster.snapshot()
+    cluster.topic("later")
+    with stock_consumer(cluster, "billing", "later", "classic"):
+        cluster.restore(snapshot)
+    [warning] = [record.message for record in caplog.records if record.name == "kcluster.cluster"]
+    assert "group billing " in warning
+    assert "group reset" not in warning
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("fault", ["kill-broker", "pause-broker"])
+def test_a_cluster_without_a_responding_broker_is_restored(cluster: Cluster, fault: str) -> None:
+    cluster.topic("orders").send("before")
+    snapshot = cluster.snapshot()
+    assert kcluster(cluster, fault, "--all").returncode == 0
+    assert warnings_of(kcluster(cluster, "snapshot", "restore", snapshot)) == []
+    assert [record.value for record in cluster.topic("orders").records()] == [b"before"]

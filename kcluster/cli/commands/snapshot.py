@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from kcluster.basics.command_hints import make_hints_runnable
 from kcluster.cli.framework import output, project_guard
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -83,6 +84,9 @@ def restore(
     connections, and continue in the restored cluster. Only producers with a transactional id have
     to be restarted, and transactions that were open in the snapshot are aborted.
 
+    Stop the consumers of groups that are newer than the snapshot first, because they can skip
+    records. The command warns of each such group, and still exits with 0.
+
     All processes restart with the data, the brokers, the settings and the clock of the snapshot;
     only what kcluster up sets stays as it is, so its retention applies to the restored records.
     Brokers that did not run when it was saved stay down.
@@ -91,6 +95,7 @@ def restore(
     kcluster snapshot restore before-the-test
     """
     from kcluster.cli.reports.recovery import show_log_recovery
+    from kcluster.cluster.operations.restore import restore_snapshot
     from kcluster.supervisor_client.directories import cluster_directory
     from kcluster.supervisor_client.find import connect
     from kcluster.wire.bus import control as c
@@ -99,8 +104,10 @@ def restore(
     permit = project_guard.permit_for_command(context, "snapshot restore", directory)
     timeout_ms = parse_duration_ms(timeout)
     with connect(cluster) as control, show_log_recovery(control):
-        control.restore_snapshot(permit, c.RestoreSnapshot(name, timeout_ms))
+        warnings = restore_snapshot(permit, control, c.RestoreSnapshot(name, timeout_ms))
     output.success(f"snapshot {name} is restored")
+    for warning in warnings:
+        output.warning(make_hints_runnable(warning))
 
 
 @app.command()

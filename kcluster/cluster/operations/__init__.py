@@ -7,6 +7,7 @@ UsageError when it misses its goal.
     leader_ahead        kills a leader while its followers lack its newest records
     repair              ends all faults, and starts all processes
     restart             restarts one broker after another
+    restore             restores a snapshot, and finds the running groups that it lacks
     reassign            chooses the moves of a reassignment from what a user has named
     reassignment_plan   plans which brokers get the replicas of partitions
     reassigner          starts, awaits and cancels reassignments, and sets their throttle
