@@ -163,6 +163,8 @@ test-previous: $(TEST_READY)
 test-advice: $(TEST_READY)
 	$(PY) -m pytest -n 12 --maxschedchunk 1 tests/live/faults/test_way_back.py
 	$(PY) -m pytest -n 4 --maxschedchunk 1 -ra tests/live/faults/test_figures.py
+	$(PY) -m pytest -n 6 --maxschedchunk 1 tests/live/faults/test_overview_stalls.py
+	$(PY) -m pytest -n 3 --maxschedchunk 1 tests/live/faults/test_outage_times.py
 
 bench: $(TEST_READY)  ## measure how fast a cluster takes records
 	$(PY) -m kcluster.cli.main bench produce

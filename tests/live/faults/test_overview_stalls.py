@@ -1,7 +1,7 @@
 """The Overview counts a time without writes as a confluent-kafka producer measures it, in each
 reading before, during and after an outage.
 
-The cases mostly wait, so they can run side by side: `pytest -n 6` with this file.
+`make test-advice` runs the cases side by side.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from tests.support.waiting import wait_until
 
 __all__ = ["terminal"]
 
-pytestmark = [pytest.mark.live, pytest.mark.long, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.live, pytest.mark.advice, pytest.mark.timeout(240)]
 
 TOPIC = "orders"
 PARTITIONS = range(6)
