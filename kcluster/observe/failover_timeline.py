@@ -299,6 +299,11 @@ class Timeline:
         return all(victim.is_reached(stage) for victim in self.victims.values())
 
     @property
+    def were_all_fenced(self) -> bool:
+        """Whether all victims are brokers that were fenced already when they were killed."""
+        return all(victim.was_fenced for victim in self.victims.values())
+
+    @property
     def stage(self) -> str:
         """The last stage that all victims have reached: signalled, died, or one of STAGES."""
         last_stage = "died" if all(victim.died for victim in self.victims.values()) else "signalled"

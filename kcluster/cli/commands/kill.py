@@ -119,7 +119,11 @@ def kill_broker(
         " default there: 60s.",
     ),
     times: int = option(
-        "--times N", "Number of kills. The brokers are selected again for each kill.", 1, min=1
+        "--times N",
+        "Number of kills. The brokers are selected again for each kill. A selected broker that"
+        " is still down is an error, which --wait recovered avoids.",
+        1,
+        min=1,
     ),
     interval: str = option("--interval TIME", "Shortest time from one kill to the next.", "5s"),
     check: bool = flag(

@@ -93,7 +93,7 @@ class KillPrinter:
         from kcluster.tools.chaos.reports.wording import kill_verdict
 
         mark = MARKS.get(report.verdict, "wrong")
-        output.print_marked_line(mark, kill_verdict(report, len(result.timelines)))
+        output.print_marked_line(mark, kill_verdict(report, self._count_kills(result)))
         self._print_cluster(result)
         if self._format is Format.WIDE:
             self._print_count(result)
@@ -116,12 +116,15 @@ class KillPrinter:
         for line in lines:
             output.note(line)
 
+    def _count_kills(self, result: KillResult) -> str:
+        """Return "1 kill", "3 kills", or "2 of 3 kills" if the kills have ended early."""
+        planned = self._plan.times
+        of = f" of {planned}" if len(result.timelines) < planned else ""
+        return f"{len(result.timelines)}{of} {'kills' if planned > 1 else 'kill'}"
+
     def _print_count(self, result: KillResult) -> None:
-        plan = self._plan
-        seed = "" if plan.seed is None else f", --seed {plan.seed}"
-        of = f" of {plan.times}" if len(result.timelines) < plan.times else ""
-        noun = "kills" if plan.times > 1 else "kill"
-        output.print_line(f"{len(result.timelines)}{of} {noun}{seed}")
+        seed = "" if self._plan.seed is None else f", --seed {self._plan.seed}"
+        output.print_line(self._count_kills(result) + seed)
 
 
 def _print_stage_times(result: KillResult) -> None:
@@ -137,6 +140,8 @@ def _format_kill(number: int, plan: KillPlan, timeline: Timeline) -> str:
         ms = time_to_stage_ms(timeline, step)
         if ms is not None:
             parts.append(f"{step.replace('_', ' ')} {ms:,.1f} ms")
+    if timeline.were_all_fenced:
+        parts.append("no failover: fenced already")
     if not has_reached_stage(timeline, plan.until):
         parts.append(f"last step: {timeline.describe_stage()}")
     return "  ".join(parts)

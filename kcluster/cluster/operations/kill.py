@@ -175,25 +175,13 @@ def execute_plan(
                 connections.control, event_client, connections.bus_client, should_stop
             )
             rng = random.Random(plan.seed)
-            stage = plan.until
-            stage_ms = timeout_ms
-            if stage == "none" and unnoticed_ms and plan.awaits_silent_failover:
-                stage = "elected"
-                stage_ms = min(timeout_ms, unnoticed_ms + ELECTION_MS)
 
-            def kill_once() -> Timeline:
+            def choose() -> list[int]:
                 before_kill()
-                command = c.Kill(
-                    plan.selector.resolve(connections, ALIVE, rng),
-                    signal.Signals[f"SIG{plan.signal}"].value,
-                    plan.restart_after_ms,
-                    timeout_ms,
-                    plan.loses_power,
-                    is_silent=plan.is_silent,
-                )
-                return runner.kill_and_follow(command, stage, stage_ms)
+                return plan.selector.resolve(connections, ALIVE, rng)
 
-            for timeline in _repeat_kills(plan, runner, kill_once, should_stop):
+            kills = _repeat_kills(plan, timeout_ms, runner, choose, should_stop, unnoticed_ms)
+            for timeline in kills:
                 result.timelines.append(timeline)
                 on_step(timeline)
                 if not has_reached_stage(timeline, plan.until) and not should_stop():
@@ -210,17 +198,34 @@ def execute_plan(
 
 def _repeat_kills(
     plan: KillPlan,
+    timeout_ms: int,
     runner: FailoverRunner,
-    kill_once: Callable[[], Timeline],
+    choose_victims: Callable[[], list[int]],
     should_stop: Callable[[], bool] = lambda: False,
+    unnoticed_ms: int = 0,
 ) -> Iterator[Timeline]:
     """Kill as often as the plan says, and yield the timeline of each kill when its stage is
-    reached. A kill that does not reach the stage within the timeout is the last kill."""
+    reached. A kill that does not reach the stage within the timeout is the last kill.
+
+    `unnoticed_ms` is the result of `KillPlan.detection_delay_ms`."""
+    stage = plan.until
+    stage_ms = timeout_ms
+    if stage == "none" and unnoticed_ms and plan.awaits_silent_failover:
+        stage = "elected"
+        stage_ms = min(timeout_ms, unnoticed_ms + ELECTION_MS)
     for number in range(plan.times):
         if should_stop():
             return
         started_s = clock.monotonic()
-        timeline = kill_once()
+        command = c.Kill(
+            choose_victims(),
+            signal.Signals[f"SIG{plan.signal}"].value,
+            plan.restart_after_ms,
+            timeout_ms,
+            plan.loses_power,
+            is_silent=plan.is_silent,
+        )
+        timeline = runner.kill_and_follow(command, stage, stage_ms)
         yield timeline
         if not has_reached_stage(timeline, plan.until) or number + 1 == plan.times:
             return
@@ -248,10 +253,15 @@ def time_to_stage_ms(timeline: Timeline, step: str) -> float | None:
 
 
 def summarize_stages(timelines: Sequence[Timeline]) -> dict[str, FailoverStageStats]:
-    """Return the median and the worst time of each stage that at least one kill has reached."""
+    """Return the median and the worst time of each stage that at least one kill has reached. A
+    kill of fenced brokers causes no failover, so only its recovery counts."""
     by_step = {}
     for step in STEPS:
-        measured = [time_to_stage_ms(timeline, step) for timeline in timelines]
+        measured = [
+            time_to_stage_ms(timeline, step)
+            for timeline in timelines
+            if step == "recovered" or not timeline.were_all_fenced
+        ]
         if times := [ms for ms in measured if ms is not None]:
             by_step[step] = FailoverStageStats(
                 kills=len(times), p50_ms=round(statistics.median(times), 1), worst_ms=max(times)

@@ -8,6 +8,7 @@ The check leaves out each step that cannot come, as `recovery_outlook.py` says.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from kcluster.basics import clock
@@ -78,7 +79,10 @@ class KillCheck:
         load.prepare()
         self._read_outlook()  # The topic may be new.
         load.start()
-        self._await_records(load.count_sends(), FIRST_RECORDS_S)
+        sends = load.count_sends()
+        clock.wait_until(
+            lambda: self._has_records(sends) or self._is_interrupted(), FIRST_RECORDS_S, POLL_S
+        )
         result = kill()
         self._victims = {id for timeline in result.timelines for id in timeline.victims}
         try:
@@ -89,10 +93,9 @@ class KillCheck:
         self._note_down_brokers()
         if reason:
             load.mark_incomplete(reason)
-        if reason or self._outlook.unwritable:
             load.give_up_on_recovery()
         else:
-            load.limit_waits(max(self._deadline_s - clock.monotonic(), BROKEN_SETTLE_S))
+            load.limit_waits(max(round(self._deadline_s - clock.monotonic()), BROKEN_SETTLE_S))
         load.stop_and_drain(self._outlook.down_brokers)
         return result, load.check_and_report()
 
@@ -119,6 +122,9 @@ class KillCheck:
             limit = format_duration(self._timeout_ms)
             return f"the check waited {limit} for {awaited}; a longer --timeout may help"
         clock.wait_until(self._is_interrupted, MOMENT_S, POLL_S)
+        # Without the coordinator, a dead broker stays in its ISRs, and seems to be in sync.
+        if self._outlook.unwritable:
+            return f"{partition_names(self._outlook.unwritable)} could not take writes at the end"
         return ""
 
     def _await_recovery(self) -> str:
@@ -136,7 +142,8 @@ class KillCheck:
                 sends = None
             else:
                 sends = sends or self._load.count_sends()
-                awaited = self._await_records(sends, BROKEN_SETTLE_S)
+                if not clock.wait_until(partial(self._has_records, sends), MOMENT_S, POLL_S):
+                    awaited = f"each partition of {LOAD.topic} to acknowledge records"
             if not awaited or self._is_interrupted() or clock.monotonic() > self._deadline_s:
                 return awaited
             if awaited != noted and clock.monotonic() > note_s:
@@ -146,15 +153,10 @@ class KillCheck:
             clock.sleep(OUTLOOK_S)
             self._read_outlook()
 
-    def _await_records(self, sends: list[int], timeout_s: float) -> str:
-        """Wait until each partition that can take writes has acknowledged a record that is newer
-        than `sends`. Return what has not come in time, or ""."""
-
-        def has_all() -> bool:
-            return self._outlook.writable <= self._load.acknowledged_partitions(sends)
-
-        clock.wait_until(lambda: has_all() or self._is_interrupted(), timeout_s, POLL_S)
-        return "" if has_all() else f"each partition of {LOAD.topic} to acknowledge records"
+    def _has_records(self, sends: list[int]) -> bool:
+        """Whether each partition that can take writes has acknowledged a record that is newer than
+        `sends`."""
+        return self._outlook.writable <= self._load.acknowledged_partitions(sends)
 
     def _read_outlook(self) -> None:
         """Read the state of the cluster. Raises UsageError if the supervisor does not respond."""

@@ -75,6 +75,12 @@ def test_a_kill_that_does_not_reach_its_stage_is_the_last() -> None:
     assert kills.summarize_stages(done)["detected"].kills == 1
 
 
+def test_the_kill_of_a_fenced_broker_is_left_out_of_the_times_of_failovers() -> None:
+    done = run(FakeFailover([9, 1]), KillPlan(times=2, until="detected"), [1, 1])
+    done[1].victims[1].was_fenced = True
+    assert kills.summarize_stages(done)["detected"] == kills.FailoverStageStats(1, 9, 9)
+
+
 def test_no_more_kills_follow_when_the_caller_ends_them() -> None:
     plan = KillPlan(times=5, until="detected")
     assert len(run(FakeFailover([5, 5, 5]), plan, [1, 2, 1], stops_after=2)) == 2

@@ -99,6 +99,18 @@ def test_the_check_does_not_wait_for_replicas_that_nothing_brings_back(
     cluster.wait_for_isr()
 
 
+def test_a_dead_follower_that_stays_in_the_isr_is_no_pass(cluster: Cluster) -> None:
+    cluster.topic("load", num_partitions=1)
+    result = kill(cluster, "--coordinator --followers-of load-0 --check")
+    assert (result.returncode, result.stdout[:12]) == (10, "! incomplete")
+
+
+def test_kills_that_end_early_are_counted_in_the_verdict(cluster: Cluster) -> None:
+    result = kill(cluster, "2 --times 2 --interval 0 --restart-after 2s --check")
+    assert result.returncode == 1
+    assert "through 1 of 2 kills" in result.stdout
+
+
 def test_the_timeout_counts_from_the_planned_restart(cluster: Cluster) -> None:
     assert kill(cluster, "2 --restart-after 6s --timeout 5s --check").returncode == 0
 

@@ -117,12 +117,13 @@ def _describe_unchecked(report: LoadReport) -> str:
     return "the check did not finish"
 
 
-def kill_verdict(report: LoadReport, kills: int) -> str:
-    """Return the line with which the report of `kill-broker --check` begins."""
-    records = f"{pluralize(report.acknowledged, 'record')} through {pluralize(kills, 'kill')}"
+def kill_verdict(report: LoadReport, kills: str) -> str:
+    """Return the line with which the report of `kill-broker --check` begins. `kills` counts them,
+    as in "3 kills"."""
+    records = f"{pluralize(report.acknowledged, 'record')} through {kills}"
     waited = duration_text(report.longest_partition_gap_ms or 0)
-    if report.unknown:
-        writers = f"writers waited {waited}, and gave up {pluralize(report.unknown, 'record')}"
+    if given_up := report.unknown + report.failed:
+        writers = f"writers waited {waited}, and gave up {pluralize(given_up, 'record')}"
     else:
         writers = f"writers waited at most {waited}"
     if report.verdict == "ok":

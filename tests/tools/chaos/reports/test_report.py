@@ -119,7 +119,7 @@ def test_a_load_that_has_sent_nothing_is_incomplete() -> None:
 def test_the_first_line_of_a_checked_kill_has_the_verdict(
     anomalies: list[str], facts: dict[str, Any], beginning: str
 ) -> None:
-    assert kill_verdict(report(*anomalies, **facts), kills=1).startswith(beginning)
+    assert kill_verdict(report(*anomalies, **facts), kills="1 kill").startswith(beginning)
 
 
 def test_rate_and_latencies_are_those_of_acknowledged_records() -> None:
