@@ -17,6 +17,7 @@ from kcluster.sim.clients.sim_client import SimClient, SimRequest
 from kcluster.sim.clients.transactional_producer import response_error_codes
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.state_machines import make_broker, make_controller
+from kcluster.wire.messages.api_versions import ApiVersionsRequest
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.records.batches import TRANSACTIONAL
 from tests.support.core.broker.stage import batch, fetch, fetched, produce
@@ -183,6 +184,29 @@ def test_a_lost_abort_marker_is_not_replaced_by_the_next_commit(version):
     brokers = Brokers(version, replicas=[2])
     refusals = sweep_twice(brokers, version, lambda: brokers.restart([2], brokers.sim.lose_power))
     assert any(new_refused for _, new_refused in refusals), "no marker was lost"
+
+
+@pytest.mark.parametrize(
+    ("software", "version", "error"),
+    [
+        ("apache-kafka-java", 1, ErrorCode.INVALID_PRODUCER_EPOCH),
+        ("apache-kafka-java", 2, ErrorCode.INVALID_PRODUCER_EPOCH),
+        ("librdkafka", 1, ErrorCode.UNKNOWN_PRODUCER_ID),
+        ("confluent-kafka-go", 1, ErrorCode.UNKNOWN_PRODUCER_ID),
+        ("kafka-python", 1, ErrorCode.INVALID_TXN_STATE),
+        ("kgo", 2, ErrorCode.TRANSACTION_ABORTABLE),
+    ],
+)
+def test_each_client_gets_an_error_that_it_recovers_from(software, version, error):
+    brokers = Brokers(version, replicas=[2])
+    producer = Producer(brokers, version, 0)
+    producer.write("open")
+    brokers.restart([2], brokers.sim.stop)
+    brokers.restart([2], brokers.sim.lose_power)
+    assert not brokers.send(2, ApiVersionsRequest(software, "1"), 3).error_code
+    with pytest.raises(Refused) as refusal:
+        producer.write("more")
+    assert refusal.value.args == ({error},)
 
 
 @pytest.mark.parametrize("version", [1, 2])

@@ -57,6 +57,10 @@ UNCERTAIN = frozenset(
 )
 """Errors that say nothing about the transaction. The client has to repeat its request."""
 
+LOST_MARKER = ErrorCode.UNKNOWN_PRODUCER_ID
+"""The result for a transaction that TXN-15 refuses. The coordinator never responds with this error.
+Each API turns it into an error after which its client aborts, and goes on."""
+
 
 class TransactionVerifier(msgspec.Struct, eq=False):
     _state: BrokerState
@@ -147,7 +151,7 @@ class TransactionVerifier(msgspec.Struct, eq=False):
             return error or ErrorCode.CONCURRENT_TRANSACTIONS
         if not error and _may_have_lost_marker(replica, producer_id):
             # The coordinator has the partition in the transaction, so the abort will reach it.
-            error = ErrorCode.TRANSACTION_ABORTABLE
+            error = LOST_MARKER
         if error:
             del guards[producer_id]
         else:

@@ -22,7 +22,7 @@ import msgspec
 
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.partitions import TopicPartition
-from kcluster.core.broker.transaction_verification import UNCERTAIN
+from kcluster.core.broker.transaction_verification import LOST_MARKER, UNCERTAIN
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.records.batches import HEADER_BYTES, read_header
@@ -40,6 +40,22 @@ ABORTABLE_VERSION = 11
 ADDING_VERSION = 12
 """The first version of Produce whose clients leave it to the broker to add partitions to their
 transaction (version 2 of the protocol, KIP-890)."""
+
+LOST_MARKER_ERRORS = {
+    "apache-kafka-java": ErrorCode.INVALID_PRODUCER_EPOCH,
+    "librdkafka": ErrorCode.UNKNOWN_PRODUCER_ID,
+    "confluent-kafka": ErrorCode.UNKNOWN_PRODUCER_ID,
+}
+"""The error for a write that TXN-15 refuses, by the beginning of the client's software name
+(KIP-511). Other clients get TRANSACTION_ABORTABLE. No single error lets all clients go on:
+
+- Kafka Streams ends after TRANSACTION_ABORTABLE (`RecordCollectorImpl.recordSendError`), and Java's
+  producer repeats a batch after UNKNOWN_PRODUCER_ID (`TransactionManager.canRetry`).
+- librdkafka ends after INVALID_PRODUCER_EPOCH. The refused batch leaves a gap in its sequence
+  numbers, which it closes with a new epoch only after UNKNOWN_PRODUCER_ID
+  (`rd_kafka_handle_idempotent_Produce_error`).
+- After either of these two, kafka-python 3.0 drops the transaction, and its commit still returns
+  without an error (`TransactionManager.classify_batch_error`)."""
 
 Append = Callable[["Turn", dict[TopicPartition, ApiError]], object]
 """(turn, refused): appends the batches of a request and responds to it. `refused` has the errors of
@@ -225,6 +241,11 @@ def _verification_error(error: ErrorCode, call: Call) -> ApiError:
             "Unable to verify the partition has been added to the transaction. "
             f"Underlying error: {error.name}",
         )
+    if error == LOST_MARKER:
+        for software, code in LOST_MARKER_ERRORS.items():
+            if call.connection.software.startswith(software):
+                return ApiError(code, "The transaction was open at an unclean election.")
+        error = ErrorCode.TRANSACTION_ABORTABLE
     if error == ErrorCode.PRODUCER_FENCED:
         return ApiError(ErrorCode.INVALID_PRODUCER_EPOCH)
     if error == ErrorCode.TRANSACTION_ABORTABLE and call.header.api_version < ABORTABLE_VERSION:

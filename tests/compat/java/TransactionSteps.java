@@ -4,13 +4,17 @@ import java.time.Duration;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.ExecutionException;
+import org.apache.kafka.clients.consumer.ConsumerGroupMetadata;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.KafkaException;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /** Runs the lines "ID start", "ID write VALUE", "ID commit" and "ID abort", and prints "ok" or the
- * error for each. A transactional id is also the number of its partition in the topic "orders". */
+ * error for each. A transactional id is also the number of its partition in the topic "orders".
+ * "ID write" begins a transaction. "ID begin", "ID more VALUE" and "ID offset N" are smaller steps. */
 public class TransactionSteps {
     static final Map<String, KafkaProducer<String, String>> producers = new HashMap<>();
 
@@ -45,6 +49,11 @@ public class TransactionSteps {
                 producer.beginTransaction();
                 producer.send(new ProducerRecord<>("orders", Integer.valueOf(id), null, words[2])).get();
             }
+            case "more" -> producer.send(new ProducerRecord<>("orders", Integer.valueOf(id), null, words[2]));
+            case "begin" -> producer.beginTransaction();
+            case "offset" -> producer.sendOffsetsToTransaction(
+                Map.of(new TopicPartition("orders", 0), new OffsetAndMetadata(Long.parseLong(words[2]))),
+                new ConsumerGroupMetadata("billing"));
             case "commit" -> producer.commitTransaction();
             case "abort" -> producer.abortTransaction();
             default -> throw new IllegalArgumentException(words[1]);

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 
 from kcluster.basics.partitions import OFFSETS_TOPIC, TopicPartition
 from kcluster.core.broker.apis.offset_commit import collect_valid_offsets
-from kcluster.core.broker.transaction_verification import UNCERTAIN
+from kcluster.core.broker.transaction_verification import LOST_MARKER, UNCERTAIN
 from kcluster.core.coordinators.groups import commits
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.errors import ApiError, ErrorCode
@@ -115,6 +115,11 @@ def _verification_error(error: ErrorCode, version: int) -> ErrorCode:
     the group's partition is in the transaction."""
     if error in UNCERTAIN:
         return ErrorCode.COORDINATOR_NOT_AVAILABLE
+    if error == LOST_MARKER:
+        # Clients abort after this error, and Kafka Streams joins its group again. It ends after
+        # TRANSACTION_ABORTABLE (`StreamsProducer.commitTransaction`), and so does librdkafka after
+        # INVALID_TXN_STATE (`rd_kafka_txn_handle_TxnOffsetCommit`).
+        return ErrorCode.ILLEGAL_GENERATION
     if error == ErrorCode.PRODUCER_FENCED:
         return ErrorCode.INVALID_PRODUCER_EPOCH
     if error == ErrorCode.TRANSACTION_ABORTABLE and version < ABORTABLE_VERSION:
