@@ -13,13 +13,24 @@ from kcluster.cluster.operations.reassign import (
     choose_moves,
     resolve_partition_names,
 )
-from kcluster.cluster.operations.reassigner import Reassigner, ReassignmentProgress
+from kcluster.cluster.operations.reassigner import (
+    RacksShared,
+    Reassigner,
+    ReassignmentProgress,
+    Step,
+)
 from kcluster.cluster.operations.reassignment_plan import Move
 from kcluster.cluster.operations.remove_broker import remove_broker
 from kcluster.cluster.process_lookup import PartitionName
+from kcluster.cluster.user_warnings import warn_caller
 from kcluster.errors import ArgumentError
 
 REASSIGN_S: Final = 600.0
+
+
+def _warn_of_shared_racks(step: Step) -> None:
+    if isinstance(step, RacksShared):
+        warn_caller(step.warning)
 
 
 class Reassignments:
@@ -32,7 +43,7 @@ class Reassignments:
 
     @property
     def _reassigner(self) -> Reassigner:
-        return Reassigner(self._connection.of_thread)
+        return Reassigner(self._connection.of_thread, _warn_of_shared_racks)
 
     def reassign(
         self,

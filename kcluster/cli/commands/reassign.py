@@ -85,7 +85,8 @@ def reassign(
 ) -> None:
     """Move replicas of partitions to other brokers.
 
-    Clients can continue meanwhile.
+    Clients can continue meanwhile. Except with -f, the replicas of a partition go to different
+    racks, and a warning names the partitions for which there are too few racks.
 
     \b
     kcluster reassign orders --to 1,2,3 --wait
@@ -152,12 +153,15 @@ def open_reassigner(cluster: str, output_format: Format) -> Iterator[Reassigner]
         MovesCompleted,
         MovesInProgress,
         MovesPlanned,
+        RacksShared,
         Reassigner,
     )
     from kcluster.cluster.process_connections import ProcessConnections
 
     def print_step(step: Step) -> None:
         match step:
+            case RacksShared(warning):
+                output.warning(warning)
             case MovesPlanned():
                 view = partial(_print_plan, step, is_wide=output_format is Format.WIDE)
                 display(output_format, view, **_plan_json(step))

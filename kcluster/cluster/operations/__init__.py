@@ -10,6 +10,7 @@ UsageError when it misses its goal.
     restore             restores a snapshot, and finds the running groups that it lacks
     reassign            chooses the moves of a reassignment from what a user has named
     reassignment_plan   plans which brokers get the replicas of partitions
+    racks               keeps the replicas of a partition in different racks
     reassigner          starts, awaits and cancels reassignments, and sets their throttle
     remove_broker       removes a broker after moving its replicas
 """

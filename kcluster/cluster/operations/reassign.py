@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Sequence
 
 from kcluster.basics.partitions import TopicPartition, parse_partition_name
 from kcluster.cluster.operations import reassignment_plan
+from kcluster.cluster.operations.racks import Racks
 from kcluster.cluster.operations.reassigner import Reassigner
 from kcluster.cluster.operations.reassignment_plan import Assignments, Move
 from kcluster.cluster.process_lookup import PartitionName
@@ -32,19 +33,21 @@ def choose_moves(
     cluster = reassigner.cluster
     current = reassignment_plan.assignments(image)
     partitions = resolve_partition_names(names, image, cluster)
-    targets: Assignments
+    racks = Racks.from_image(image)
     if assignment is not None:
         resolve_partition_names(list(assignment), image, cluster)
-        targets = {tp: assignment[tp] for tp in partitions if tp in assignment}
-    elif not (to or from_brokers or replicas):
+        given = {tp: assignment[tp] for tp in partitions if tp in assignment}
+        return reassignment_plan.diff_assignments(current, given, sizes)
+    if not (to or from_brokers or replicas):
         chosen = {tp: current[tp] for tp in partitions}
-        targets = reassignment_plan.balance(chosen, usable_brokers(image), sizes)
+        targets = reassignment_plan.balance(chosen, usable_brokers(image), sizes, racks)
     else:
         check_brokers([*to, *from_brokers], image.brokers, cluster)
         if from_brokers:
             partitions = [tp for tp in partitions if set(from_brokers) & set(current[tp])]
         brokers = {id for id in to or usable_brokers(image) if id not in from_brokers}
-        targets = reassignment_plan.assign_to_brokers(current, partitions, brokers, replicas)
+        targets = reassignment_plan.assign_to_brokers(current, partitions, brokers, replicas, racks)
+    reassigner.report_shared_racks(targets, racks)
     return reassignment_plan.diff_assignments(current, targets, sizes)
 
 

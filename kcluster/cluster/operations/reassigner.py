@@ -15,7 +15,8 @@ import msgspec
 from kcluster.basics import clock
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import format_duration, pluralize
-from kcluster.cluster.operations.reassignment_plan import Move, throttled_replicas
+from kcluster.cluster.operations.racks import Racks
+from kcluster.cluster.operations.reassignment_plan import Assignments, Move, throttled_replicas
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
@@ -85,6 +86,12 @@ class MovesPlanned(msgspec.Struct, frozen=True):
     is_dry_run: bool
 
 
+class RacksShared(msgspec.Struct, frozen=True):
+    """A plan cannot keep the replicas of some partitions in different racks."""
+
+    warning: str
+
+
 class MovesInProgress(msgspec.Struct, frozen=True):
     """These reassignments are still in progress."""
 
@@ -105,7 +112,7 @@ class MovesCancelled(msgspec.Struct, frozen=True):
     refused: list[RefusedReassignment]
 
 
-Step = MovesPlanned | MovesInProgress | MovesCompleted | MovesCancelled
+Step = RacksShared | MovesPlanned | MovesInProgress | MovesCompleted | MovesCancelled
 
 
 class Reassigner:
@@ -170,6 +177,11 @@ class Reassigner:
         return [_progress_of(status) for status in statuses if status.is_reassigning]
 
     # --- reassignments --------------------------------------------------------------------
+
+    def report_shared_racks(self, targets: Assignments, racks: Racks) -> None:
+        """Report the partitions of a plan that have several replicas in one rack, if any."""
+        if warning := racks.warning_for(targets):
+            self._on_step(RacksShared(warning))
 
     def start(self, moves: Sequence[Move], bytes_per_s: int | None, *, is_dry_run: bool) -> None:
         """Start these moves with this throttle. Raises UsageError when one of them is refused."""

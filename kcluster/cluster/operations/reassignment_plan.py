@@ -4,9 +4,10 @@
     balance                   distributes replicas evenly over brokers, and then preferred leaders
     parse_reassignment_file   reads a plan in the format of Kafka's kafka-reassign-partitions
 
-A plan moves as few replicas as possible. A new replica goes to the broker with the fewest replicas.
-It takes the position of the old replica in the partition's list of replicas, and so also becomes
-the preferred leader if the old replica was the preferred leader.
+A plan first keeps the replicas of each partition in different racks, by the rule in `racks.py`.
+Within that rule, it moves as few replicas as possible, and a new replica goes to the broker with
+the fewest replicas. The new replica takes the position of the old one in the partition's list of
+replicas, and so also becomes the preferred leader if the old replica was the preferred leader.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ import msgspec
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import join_with_and, pluralize
+from kcluster.cluster.operations.racks import NO_RACKS, Racks
 from kcluster.cluster.process_lookup import partition_states
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import InvalidInput, UsageError
@@ -81,6 +83,7 @@ def assign_to_brokers(
     partitions: Iterable[TopicPartition],
     brokers: Collection[int],
     replicas: int | None = None,
+    racks: Racks = NO_RACKS,
 ) -> dict[TopicPartition, list[int]]:
     """Return new replicas for `partitions`, on `brokers` only.
 
@@ -99,60 +102,103 @@ def assign_to_brokers(
                 "kcluster add-broker, or fewer replicas: kcluster reassign TOPIC --replicas N",
             )
         load.subtract(have)
-        kept = [id for id in have if id in brokers][:count]
-        free = [id for id in brokers if id not in kept]
-        chosen: list[int] = []
-        for place in range(count):
-            if place < len(have) and have[place] in kept:
-                chosen.append(have[place])
-            elif len(chosen) + sum(id not in chosen for id in kept) < count:
-                best = min(free, key=lambda broker: (load[broker], broker))
-                free.remove(best)
-                chosen.append(best)
-        chosen += [id for id in kept if id not in chosen]
+        present = [id for id in have if id in brokers]
+        free = _least_loaded_first((id for id in brokers if id not in have), load)
+        chosen = racks.choose(count, [*present, *free])
         load.update(chosen)
-        wanted[tp] = chosen
+        wanted[tp] = _keep_positions(have, chosen)
     return wanted
 
 
+def _least_loaded_first(brokers: Iterable[int], load: Counter[int]) -> list[int]:
+    return sorted(brokers, key=lambda broker: (load[broker], broker))
+
+
+def _keep_positions(before: Sequence[int], chosen: Sequence[int]) -> list[int]:
+    """Return `chosen` in the order of `before`, with new replicas in place of the removed ones."""
+    new = [id for id in chosen if id not in before]
+    ordered = []
+    for id in before:
+        if id in chosen:
+            ordered.append(id)
+        elif new:
+            ordered.append(new.pop(0))
+    return ordered + new
+
+
 def balance(
-    current: Assignments, brokers: Collection[int], sizes: Sizes
+    current: Assignments, brokers: Collection[int], sizes: Sizes, racks: Racks = NO_RACKS
 ) -> dict[TopicPartition, list[int]]:
-    """Return an assignment that spreads replicas and preferred leaders evenly over `brokers`.
+    """Return an assignment that spreads replicas and preferred leaders evenly over `brokers`, as
+    far as the racks allow.
 
     `current` has the current replicas, `sizes` the size of each partition in bytes. Small
-    partitions are moved first.
+    partitions are moved first. Replicas on other brokers stay where they are.
     """
-    wanted = {tp: list(ids) for tp, ids in current.items()}
-    if brokers:
-        _balance_replicas(wanted, brokers, sizes)
-        _balance_leaders(wanted, brokers)
+    wanted = _separate_racks(current, brokers, racks)
+    while _balance_replicas(wanted, brokers, sizes, racks):
+        pass
+    _balance_leaders(wanted, brokers)
+    return wanted
+
+
+def _separate_racks(
+    current: Assignments, brokers: Collection[int], racks: Racks
+) -> dict[TopicPartition, list[int]]:
+    """Return the assignment after the fewest moves that spread each partition over the racks.
+
+    Of the replicas that share a rack, the one on the broker with the most replicas moves."""
+    load = Counter(id for ids in current.values() for id in ids)
+    wanted = {}
+    for tp, have in current.items():
+        fixed = [id for id in have if id not in brokers]
+        present = _least_loaded_first((id for id in have if id in brokers), load)
+        free = _least_loaded_first((id for id in brokers if id not in have), load)
+        chosen = racks.choose(len(present), [*present, *free], beside=fixed)
+        load.subtract(present)
+        load.update(chosen)
+        wanted[tp] = _keep_positions(have, [*fixed, *chosen])
     return wanted
 
 
 def _balance_replicas(
-    targets: Mapping[TopicPartition, list[int]], brokers: Collection[int], sizes: Sizes
-) -> None:
-    """Move replicas from the broker with the most replicas to the broker with the fewest.
+    targets: Mapping[TopicPartition, list[int]],
+    brokers: Collection[int],
+    sizes: Sizes,
+    racks: Racks,
+) -> bool:
+    """Move replicas to the brokers with the fewest, from those that have at least two more and the
+    most. Returns whether any replica has moved.
 
-    This ends when their numbers differ by at most one. So no broker both gives and takes
-    replicas."""
+    The candidates for each pair of brokers are listed once. With racks, a move can make a candidate
+    of another replica, which only the next call finds."""
     load = Counter(id for ids in targets.values() for id in ids)
     of_topic = Counter((tp.topic, id) for tp, ids in targets.items() for id in ids)
     movable: dict[tuple[int, int], Iterator[TopicPartition]] = {}
-    while True:
-        ordered = sorted(brokers, key=lambda broker: (load[broker], broker))
-        source = ordered[-1]
-        target = ordered[0]
-        if load[source] - load[target] < 2:
-            return
-        if (source, target) not in movable:
-            movable[source, target] = _move_candidates(targets, source, target, of_topic, sizes)
-        tp = next(movable[source, target])
+
+    def next_move() -> tuple[TopicPartition, int, int] | None:
+        ordered = _least_loaded_first(brokers, load)
+        for target in ordered:
+            for source in reversed(ordered):
+                if load[source] - load[target] < 2:
+                    break
+                if (source, target) not in movable:
+                    movable[source, target] = _move_candidates(
+                        targets, source, target, of_topic, sizes=sizes, racks=racks
+                    )
+                if tp := next(movable[source, target], None):
+                    return tp, source, target
+        return None
+
+    has_moved = False
+    while move := next_move():
+        tp, source, target = move
         targets[tp][targets[tp].index(source)] = target
         for id, change in ((source, -1), (target, 1)):
             load[id] += change
             of_topic[tp.topic, id] += change
+        has_moved = True
+    return has_moved
 
 
 def _move_candidates(
@@ -160,14 +206,17 @@ def _move_candidates(
     source: int,
     target: int,
     topic_replica_counts: Counter[tuple[str, int]],
+    *,
     sizes: Sizes,
+    racks: Racks,
 ) -> Iterator[TopicPartition]:
     """Yield the best partition to move from `source` to `target`, each time for the current
     `targets` and `topic_replica_counts`. The best is the smallest partition of the topics that are
     most uneven between the two brokers."""
 
     def can_move(tp: TopicPartition) -> bool:
-        return source in targets[tp] and target not in targets[tp]
+        ids = targets[tp]
+        return source in ids and target not in ids and racks.allows_move(ids, source, target)
 
     def move_priority(tp: TopicPartition) -> tuple[int, int, TopicPartition]:
         surplus = topic_replica_counts[tp.topic, source] - topic_replica_counts[tp.topic, target]
@@ -176,8 +225,8 @@ def _move_candidates(
     largest_first: dict[str, list[TopicPartition]] = {}
     for tp in sorted(filter(can_move, targets), key=move_priority, reverse=True):
         largest_first.setdefault(tp.topic, []).append(tp)
-    # The heap has the smallest partition of each topic. Moves can only raise a rank, so it is
-    # enough to correct an entry when it comes to the top.
+    # The heap has the smallest partition of each topic. A move raises a rank unless a broker both
+    # gives and takes replicas, which is rare, so an entry is corrected when it comes to the top.
     heap = sorted(move_priority(left[-1]) for left in largest_first.values())
     while heap:
         _, _, tp = noted = heapq.heappop(heap)

@@ -12,6 +12,7 @@ from typing import Final
 
 from kcluster.basics.wording import pluralize
 from kcluster.cluster.operations import reassignment_plan
+from kcluster.cluster.operations.racks import Racks
 from kcluster.cluster.operations.reassign import check_brokers, usable_brokers
 from kcluster.cluster.operations.reassigner import Reassigner, ReassignmentProgress
 from kcluster.cluster.operations.reassignment_plan import Move
@@ -75,7 +76,9 @@ def _plan_broker_drain(reassigner: Reassigner, broker: int) -> list[Move]:
             " broker holds at most one replica of a partition",
             hint,
         )
-    targets = reassignment_plan.assign_to_brokers(current, held, others)
+    racks = Racks.from_image(image)
+    targets = reassignment_plan.assign_to_brokers(current, held, others, racks=racks)
+    reassigner.report_shared_racks(targets, racks)
     return reassignment_plan.diff_assignments(current, targets, reassigner.partition_sizes())
 
 

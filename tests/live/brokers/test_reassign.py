@@ -6,13 +6,14 @@ import contextlib
 import json
 import random
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 from kafka import KafkaAdminClient
 from kafka.structs import TopicPartition
 
+from kcluster import Cluster
 from kcluster.errors import UsageError
 from kcluster.tools.chaos.load.load import CheckedLoad
 from tests.support import commands
@@ -215,3 +216,28 @@ def test_nonsense_is_refused_in_three_lines(
 ) -> None:
     exit_code, out, err = run(cluster, "reassign", *arguments)
     assert (exit_code, out, len(err.splitlines())) == (code, "", 3), err
+
+
+def test_each_plan_keeps_racks_apart_or_warns(own_cluster: Callable[..., LiveCluster]) -> None:
+    cluster = own_cluster("racks", brokers=4, racks=["a", "b", "c", "a"])
+    topic = cluster.topic(partitions=6)
+    rack_of = {1: "a", 2: "b", 3: "c", 4: "a"}
+
+    def plan(*words: str) -> tuple[set[str], bool]:
+        code, stdout, stderr = run(cluster, *words, "--dry-run", "-o", "json")
+        assert code == 0, stderr
+        moved = [partition["replicas"] for partition in json.loads(stdout)["partitions"]]
+        racks = {"".join(sorted(rack_of[id] for id in ids)) for ids in moved}
+        return racks, "several replicas share a rack" in stderr
+
+    assert plan("remove-broker", "4") == ({"abc"}, False)
+    assert plan("remove-broker", "3") == ({"aab"}, True)
+    assert run(cluster, "reassign", "--to", "1,4,2", "--wait")[0] == 0
+    assert plan("reassign", "--balance") == ({"abc"}, False)
+    assert plan("reassign", "--to", "1,2,3,4") == ({"abc"}, False)
+    assert plan("reassign", "--replicas", "2") == ({"ab"}, False)
+    with (
+        Cluster.attach(cluster.name) as connected,
+        pytest.warns(UserWarning, match="share a rack in 6 partitions"),
+    ):
+        connected.reassign(topic, replication_factor=4, dry_run=True)
