@@ -90,6 +90,10 @@ class ReplicaShardLog:
     def log_end_offset(self) -> int:
         return self._replica.log.log_end_offset
 
+    @property
+    def max_batch_bytes(self) -> int:
+        return self._replica.log.config.max_message_bytes
+
     def check_producer_epoch(self, producer: ProducerIdAndEpoch) -> None:
         self._replica.log.producers.check_epoch(producer.id, producer.epoch)
 
@@ -105,11 +109,11 @@ class ReplicaShardLog:
         accepts_writes = leader.accepts_acks_all if is_offsets else leader.has_enough_replicas
         if not accepts_writes:
             raise ApiError(ErrorCode.NOT_ENOUGH_REPLICAS)
-        if len(batch) > replica.log.config.max_message_bytes:
+        if len(batch) > self.max_batch_bytes:
             raise ApiError(
                 ErrorCode.MESSAGE_TOO_LARGE,
                 f"the broker's batch has {len(batch)} bytes, and max.message.bytes of "
-                f"{replica.tp.topic} is {replica.log.config.max_message_bytes}",
+                f"{replica.tp.topic} is {self.max_batch_bytes}",
             )
         appended = replica.log.append_broker_batch(turn, batch, leader.leader_epoch)
         end_offset = appended.last_offset + 1

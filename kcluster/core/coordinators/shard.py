@@ -15,6 +15,10 @@ A decision becomes records, which are applied when they are appended, so that th
 them. Its response is sent when they are committed (REP-7). If an append fails, the log goes
 offline, and the shard is closed. So no later decision can depend on records that were not written.
 
+The records of one decision are one batch, so that a new leader has all of them or none. Only
+records that do not depend on each other, such as tombstones, are split to fit the size limit of the
+log. The shard warns when the log refuses a batch, so a caller that tries again later need not.
+
 After the log is read (`loading.py`), the shard waits until the high watermark has reached the log
 end that it began with, because records above it may still be lost.
 
@@ -26,7 +30,7 @@ from __future__ import annotations
 
 import enum
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, Protocol, Self
 
 from kcluster.basics.limits import LIMITS
@@ -36,7 +40,7 @@ from kcluster.core.coordinators.loading import LoadableLog, ShardLoader
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
-from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch
+from kcluster.wire.records.batches import TRANSACTIONAL, BatchBuilder, Record, build_batch
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
@@ -44,6 +48,9 @@ if TYPE_CHECKING:
 LOAD_WAIT_MS: Final = 2000
 """How long a request waits while its shard is loaded. This is longer than loading usually takes,
 and shorter than clients wait for a response."""
+
+WARNING_INTERVAL_MS: Final = 600_000
+"""How often a shard repeats a warning. Clients and timers retry many times a second."""
 
 OnAppended = Callable[[Turn, ErrorCode], None]
 """Called once with the result of an append: NONE when it is committed."""
@@ -55,6 +62,13 @@ _ERRORS: Final = {
     ErrorCode.MESSAGE_TOO_LARGE: ErrorCode.UNKNOWN_SERVER_ERROR,
 }
 """The errors that clients get when an append fails (Kafka's mapping)."""
+
+_REMEDIES: Final = {
+    ErrorCode.NOT_ENOUGH_REPLICAS: "writes go on when enough replicas are in sync",
+    ErrorCode.MESSAGE_TOO_LARGE: "raise max.message.bytes of that topic",
+}
+"""What ends each failure about which a shard warns. An append fails otherwise only when the shard
+is about to close, and the next leader then does its work."""
 
 
 class ShardLog(LoadableLog, Protocol):
@@ -68,6 +82,11 @@ class ShardLog(LoadableLog, Protocol):
 
     @property
     def high_watermark(self) -> int: ...
+
+    @property
+    def max_batch_bytes(self) -> int:
+        """The size of the largest batch that `append` takes."""
+        ...
 
     def check_producer_epoch(self, producer: ProducerIdAndEpoch) -> None:
         """Raise ApiError unless this producer may append to its transaction."""
@@ -130,6 +149,7 @@ class Shard(ABC):
         self._loading: ShardLoader | None = ShardLoader(log, self.replay)
         """Reads the log in parts; None when the log has been read."""
         self._started_ms = -1
+        self._next_warning_ms: dict[ErrorCode, int] = {}
 
     # --- the coordinator's part -----------------------------------------------------------
 
@@ -275,10 +295,34 @@ class Shard(ABC):
                 self.log.check_producer_epoch(producer)
             base_offset = self.log.append(turn, batch)
         except ApiError as error:
+            self._warn_of_failed_append(turn, error)
             raise ApiError(_ERRORS.get(error.code, error.code), error.message) from error
         if done is not None:
             self.when_committed(turn, base_offset + len(records), done)
         return base_offset
+
+    def append_in_batches(
+        self, turn: Turn, records: Sequence[Record], on_record: Callable[[int, int], None]
+    ) -> None:
+        """Append records that do not depend on each other, in batches that fit the size limit.
+
+        `on_record` is called with the index and the offset of each record that was appended, and
+        applies it to the state. If a batch fails, ApiError is raised after the others were tried,
+        so that one record that is too large does not hold up those behind it."""
+        failure: ApiError | None = None
+        for part in _split_by_size(records, self.log.max_batch_bytes):
+            try:
+                base_offset = self.append(turn, records[part.start : part.stop], None)
+            except ApiError as error:
+                failure = error
+                continue
+            for offset, index in enumerate(part, start=base_offset):
+                on_record(index, offset)
+        if failure is not None:
+            raise failure
+
+    def fits_one_batch(self, records: Sequence[Record]) -> bool:
+        return len(build_batch(records)) <= self.log.max_batch_bytes
 
     def when_committed(self, turn: Turn, end_offset: int, done: OnAppended) -> None:
         """Call `done` when all records below `end_offset` are committed, which may be now, or with
@@ -294,3 +338,34 @@ class Shard(ABC):
             waiter.complete(later_turn, _ERRORS.get(error, error))
 
         self.log.when_committed(turn, end_offset, on_committed)
+
+    # --- warnings -------------------------------------------------------------------------
+
+    def warn(self, turn: Turn, error: ErrorCode, text: str) -> None:
+        """Warn of a failure, unless this shard has warned of the same error within the last
+        `WARNING_INTERVAL_MS`."""
+        if turn.now_ms >= self._next_warning_ms.get(error, 0):
+            self._next_warning_ms[error] = turn.now_ms + WARNING_INTERVAL_MS
+            turn.trace(traces.Warned(text))
+
+    def _warn_of_failed_append(self, turn: Turn, error: ApiError) -> None:
+        remedy = _REMEDIES.get(error.code)
+        if remedy is not None:
+            text = f"the broker cannot write to {self.log.tp} ({error.with_code}); {remedy}"
+            self.warn(turn, error.code, text)
+
+
+def _split_by_size(records: Sequence[Record], max_bytes: int) -> Iterator[range]:
+    """Yield the indexes of the records of each batch, which has at most `max_bytes`. A record that
+    exceeds this size by itself is alone in its batch."""
+    first = 0
+    builder = BatchBuilder()
+    for index, record in enumerate(records):
+        builder.append(record.timestamp, record.key, record.value, record.headers)
+        if builder.size > max_bytes and index > first:
+            yield range(first, index)
+            first = index
+            builder = BatchBuilder()
+            builder.append(record.timestamp, record.key, record.value, record.headers)
+    if records:
+        yield range(first, len(records))

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
@@ -187,10 +188,8 @@ class ShareStateShard(Shard):
             topics = {}
             self._deleted.clear()  # The decisions of a new topic begin at 0 again.
         for key in [key for key in self.states if key.topic_id not in topics]:
-            try:
+            with suppress(ApiError):
                 self._store_snapshot(turn, key, None)
-            except ApiError:
-                return
 
 
 def _state_version(snapshot: ShareSnapshotValue) -> DecisionPosition:

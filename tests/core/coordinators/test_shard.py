@@ -16,7 +16,7 @@ from kcluster.core.purgatory import Deadlines
 from kcluster.core.traces import Warned
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
-from kcluster.wire.records.batches import Record
+from kcluster.wire.records.batches import Record, build_batch
 from tests.support.core.coordinators.fake_log import FakeShardLog
 
 COMMIT_MS = 3_000
@@ -333,3 +333,41 @@ def test_a_fenced_producer_appends_nothing() -> None:
     with pytest.raises(ApiError, match="INVALID_PRODUCER_EPOCH"):
         scene.write(producer=ProducerIdAndEpoch(7, 3))
     assert (scene.log.records, scene.responses) == ([], [])
+
+
+# --- the size limit, and warnings ---------------------------------------------------------
+
+
+@pytest.mark.parametrize(("missing_bytes", "counts"), [(0, [3, 3, 1]), (1, [2, 2, 2, 1])])
+def test_independent_records_fill_each_batch_up_to_the_limit(
+    missing_bytes: int, counts: list[int]
+) -> None:
+    scene = Scene()
+    records = notes(*[b"note"] * 7)
+    scene.log.max_batch_bytes = len(build_batch(records[:3])) - missing_bytes
+    offsets: dict[int, int] = {}
+    scene.shard.append_in_batches(scene.turn, records, offsets.__setitem__)
+    assert [header.record_count for header in scene.log.headers] == counts
+    assert offsets == {index: index for index in range(7)}
+
+
+def test_a_shard_warns_of_each_kind_of_failure_once_in_an_interval() -> None:
+    scene = Scene()
+
+    def warnings_after(*errors: ErrorCode) -> list[str]:
+        scene.turn.traces.clear()
+        for error in errors:
+            scene.log.failures = [error]
+            with pytest.raises(ApiError):
+                scene.write()
+        return [trace.text for trace in scene.turn.traces if isinstance(trace, Warned)]
+
+    assert warnings_after(ErrorCode.NOT_LEADER_OR_FOLLOWER) == []
+    failures = [ErrorCode.NOT_ENOUGH_REPLICAS, ErrorCode.MESSAGE_TOO_LARGE] * 3
+    too_few, too_large = warnings_after(*failures)
+    assert "__consumer_offsets-0 (NOT_ENOUGH_REPLICAS)" in too_few
+    assert "raise max.message.bytes" in too_large
+    scene.wait(shards.WARNING_INTERVAL_MS - 1)
+    assert warnings_after(*failures) == []
+    scene.wait(1)
+    assert warnings_after(*failures) == [too_few, too_large]

@@ -284,10 +284,9 @@ def _write_members(table: GroupTable, group: ClassicGroup, turn: Turn) -> None:
     try:
         record = records.group_record(group, assignments, turn.wall_ms, is_settled=group.is_empty)
         table.append(turn, [record], on_members_written)
-    except ApiError as error:
-        group.member_writes -= 1
+    except ApiError:
         # The next coordinator then removes them when their sessions expire.
-        turn.trace(traces.Warned(f"group {group.id}: could not write that members left: {error}"))
+        group.member_writes -= 1
 
 
 # --- sync ---------------------------------------------------------------------------------

@@ -39,9 +39,6 @@ EXPIRED_PER_TURN: Final = 200
 """The most groups whose expired offsets are deleted in one pass of the event loop, so that clients
 are served in between."""
 
-TOMBSTONES: Final = 1000
-"""How many offsets one batch deletes, so that it does not exceed the size limit of the log."""
-
 
 class GroupShard(GroupTable):
     def __repr__(self) -> str:
@@ -169,35 +166,34 @@ class GroupShard(GroupTable):
         partitions: Sequence[TopicAndPartition],
         done: OnAppended | None,
     ) -> None:
-        """Delete offsets. Raises ApiError; if there were very many, some may be deleted already."""
-        for first in range(0, len(partitions), TOMBSTONES):
-            chunk = partitions[first : first + TOMBSTONES]
-            batch = records.offset_tombstones(group.id, chunk, turn.wall_ms)
-            is_last = first + TOMBSTONES >= len(partitions)
-            base_offset = self.append(turn, batch, done if is_last else None)
-            self._replay_deletions(group, chunk, base_offset)
+        """Delete offsets. Raises ApiError; if they need several batches, some may be deleted."""
 
-    def _replay_deletions(
-        self, group: AnyGroup, partitions: Sequence[TopicAndPartition], base_offset: int
-    ) -> None:
-        high_watermark = self.log.high_watermark
-        for index, partition in enumerate(partitions):
-            group.offsets.delete(partition, base_offset + index, high_watermark)
+        def forget_offset(index: int, offset: int) -> None:
+            group.offsets.delete(partitions[index], offset, self.log.high_watermark)
+
+        tombstones = records.offset_tombstones(group.id, partitions, turn.wall_ms)
+        self.append_in_batches(turn, tombstones, forget_offset)
+        if done is not None:
+            self.when_committed(turn, self.log.log_end_offset, done)
 
     def delete_group(self, turn: Turn, group: AnyGroup, done: OnAppended | None) -> None:
-        """Delete a group and its offsets, in one batch unless there are very many. Raises ApiError,
-        like `delete_offsets`."""
-        partitions = group.offsets.partitions()
-        self.delete_offsets(turn, group, partitions[TOMBSTONES:], None)
-        partitions = partitions[:TOMBSTONES]
-        batch = records.offset_tombstones(group.id, partitions, turn.wall_ms)
+        """Delete a group and its offsets, in one batch if they fit. Otherwise the offsets are
+        deleted first, and the group stays unless all are. Raises ApiError, like
+        `delete_offsets`."""
         if isinstance(group, ConsumerGroup):
-            tombstones = record_codec_of(group.TYPE).group_tombstones(group)
-            batch += encode_records(tombstones, turn.wall_ms)
+            entries = record_codec_of(group.TYPE).group_tombstones(group)
+            group_tombstones = encode_records(entries, turn.wall_ms)
         else:
-            batch.append(records.group_tombstone(group.id, turn.wall_ms))
+            group_tombstones = [records.group_tombstone(group.id, turn.wall_ms)]
+        partitions = group.offsets.partitions()
+        batch = records.offset_tombstones(group.id, partitions, turn.wall_ms) + group_tombstones
+        if not self.fits_one_batch(batch):
+            self.delete_offsets(turn, group, partitions, None)
+            partitions = []
+            batch = group_tombstones
         base_offset = self.append(turn, batch, done)
-        self._replay_deletions(group, partitions, base_offset)
+        for offset, partition in enumerate(partitions, start=base_offset):
+            group.offsets.delete(partition, offset, self.log.high_watermark)
         end_offset = self.deletions_end = base_offset + len(batch)
         if isinstance(group, ConsumerGroup):
             unload_consumer_group(self, group)
@@ -228,16 +224,16 @@ class GroupShard(GroupTable):
             due = group.offsets.expired_partitions(expiry, turn.wall_ms, self.settings.retention_ms)
             try:
                 if due:
-                    touched += 1
                     self.delete_offsets(turn, group, due, None)
+                    touched += 1
                     turn.trace(traces.OffsetsExpired(group.id, len(due)))
                 is_pending = isinstance(group, ClassicGroup) and bool(group.pending)
                 if group.is_empty and not is_pending and not group.offsets:
-                    touched += 1
                     self.delete_group(turn, group, None)
+                    touched += 1
             except ApiError:
-                # Too few replicas are in sync. The deletion is tried again in the next round.
-                return False
+                # The deletion is tried again in the next round.
+                continue
         return False
 
     def topics_deleted(self, turn: Turn, topics: set[str]) -> None:
@@ -250,6 +246,7 @@ class GroupShard(GroupTable):
     def _purge_deleted_topic_offsets(self, turn: Turn) -> None:
         if not self._deleted_topics or self.phase is not ShardPhase.ACTIVE:
             return
+        is_complete = True
         for group in list(self.groups.values()):
             removed_partitions = [
                 partition
@@ -260,6 +257,7 @@ class GroupShard(GroupTable):
             try:
                 self.delete_offsets(turn, group, removed_partitions, None)
             except ApiError:
-                # Too few replicas are in sync. The deletion is tried again with the next expiry.
-                return
-        self._deleted_topics.clear()
+                # The deletion is tried again with the next expiry.
+                is_complete = False
+        if is_complete:
+            self._deleted_topics.clear()

@@ -182,7 +182,7 @@ class MarkerSender(msgspec.Struct, eq=False, dict=True):
                 del self._decided[decided.id]
                 return
             except ApiError:
-                # Too few replicas of the coordinator's partition are in sync.
+                # The coordinator's own log has refused the record.
                 pass
         self._later[decided] = None
         if not self._retry.due_ms:

@@ -15,6 +15,7 @@ are aborted, and the next producer with the same transactional id gets a new pro
 from __future__ import annotations
 
 from collections.abc import Callable, Set
+from contextlib import suppress
 from itertools import islice
 from typing import Final, NoReturn
 
@@ -54,9 +55,6 @@ ABORTED_AT_LOAD: Final = 100
 
 EXPIRED_PER_TURN: Final = 200
 """How many ids are deleted in one turn. Clients are served between turns."""
-
-FULL_WARNING_MS: Final = 600_000
-"""How often a shard warns that it has no room for new ids. Clients retry many times a second."""
 
 OnProducer = Callable[[Turn, ErrorCode, ProducerIdAndEpoch | None], None]
 """(turn, error, producer). The producer is only meaningful if there is no error."""
@@ -119,7 +117,6 @@ class TransactionShard(Shard):
         """The ids whose transaction is not complete."""
         self.first_valid_producer_id = _first_valid_producer_id(image(), log.tp)
         """All lower producer ids are fenced, so `new_producer_id` must not give them."""
-        self._next_full_warning_ms = 0
         self._image = image
         self._new_producer_id = new_producer_id
         self._on_end = on_end
@@ -169,7 +166,6 @@ class TransactionShard(Shard):
         try:
             self._store_state(turn, id, self.entries[id].transaction, None)
         except ApiError:
-            # Too few replicas are in sync.
             retry = DelayedCall(lambda later_turn: self._reappend_prepare_record(later_turn, id))
             self.deadlines.add(turn, RETRY_MS, retry)
 
@@ -249,9 +245,7 @@ class TransactionShard(Shard):
             " TransactionNamingStrategy.POOLING), and lower transactional.id.expiration.ms so that"
             " unused ones are deleted"
         )
-        if turn.now_ms >= self._next_full_warning_ms:
-            self._next_full_warning_ms = turn.now_ms + FULL_WARNING_MS
-            turn.trace(traces.Warned(message))
+        self.warn(turn, ErrorCode.COORDINATOR_NOT_AVAILABLE, message)
         raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, message)
 
     def _request_producer_id(
@@ -390,8 +384,8 @@ class TransactionShard(Shard):
             try:
                 self._store_state(turn, id, new, None)
             except ApiError:
-                # Too few replicas are in sync. The abort is tried again in the next round.
-                break
+                # The abort is tried again in the next round.
+                continue
             aborted += 1
             if self._is_outdated(new.producer):
                 turn.trace(traces.ProducerFenced(id))
@@ -418,17 +412,16 @@ class TransactionShard(Shard):
             and not self._has_uncommitted_record(entry)
         )
         due = list(islice(expired, EXPIRED_PER_TURN + 1))
-        if not due:
-            return False
         tombstones = [records.tombstone(id, turn.wall_ms) for id in due[:EXPIRED_PER_TURN]]
-        try:
-            self.append(turn, tombstones, None)
-        except ApiError:
-            # Too few replicas are in sync. The deletion is tried again in the next round.
-            return False
-        for id in due[:EXPIRED_PER_TURN]:
-            del self.entries[id]
-        return len(due) > EXPIRED_PER_TURN
+
+        def forget_id(index: int, offset: int) -> None:
+            del self.entries[due[index]]
+
+        count_before = len(self.entries)
+        # An id whose tombstone is refused stays until the next round.
+        with suppress(ApiError):
+            self.append_in_batches(turn, tombstones, forget_id)
+        return len(due) > EXPIRED_PER_TURN and len(self.entries) < count_before
 
     # --- decisions ------------------------------------------------------------------------
 

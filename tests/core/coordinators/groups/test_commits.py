@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.core.coordinators.groups import commits, shard
+from kcluster.core.coordinators.groups import commits
 from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata
 from kcluster.errors import ApiError, ErrorCode
 from tests.support.core.coordinators.groups.playbook import (
@@ -29,6 +29,8 @@ from tests.support.core.coordinators.groups.playbook import (
 
 UNKNOWN = ErrorCode.UNKNOWN_MEMBER_ID
 OTHER = ("orders", 1)
+SMALL_BATCH_BYTES = 130
+"""A batch of this size holds one committed offset, or two tombstones."""
 
 # --- who may commit -----------------------------------------------------------------------
 
@@ -334,11 +336,9 @@ def test_a_group_whose_last_offset_is_deleted_is_there_until_it_expires() -> Non
 
 
 @pytest.mark.parametrize("count", [4, 5])
-def test_a_deletion_of_several_batches_gets_one_response_after_the_last(
-    count: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(shard, "TOMBSTONES", 2)
+def test_a_deletion_of_several_batches_gets_one_response_after_the_last(count: int) -> None:
     story = Story()
+    story.log.max_batch_bytes = SMALL_BATCH_BYTES
     partitions = [("orders", index) for index in range(count)]
     for partition in partitions:
         story >> Commit(offset=1, topic_partition=partition) << Ok("")
@@ -350,11 +350,9 @@ def test_a_deletion_of_several_batches_gets_one_response_after_the_last(
     assert story.offsets() == {}
 
 
-def test_very_many_offsets_are_deleted_by_more_than_one_batch(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(shard, "TOMBSTONES", 2)
+def test_very_many_offsets_are_deleted_by_more_than_one_batch() -> None:
     story = Story()
+    story.log.max_batch_bytes = SMALL_BATCH_BYTES
     count = 5
     for index in range(count):
         story >> Commit(offset=1, topic_partition=("orders", index)) << Ok("")
@@ -363,6 +361,50 @@ def test_very_many_offsets_are_deleted_by_more_than_one_batch(
     assert story.log.log_end_offset == 2 * count + 1
     story >> FailOver()
     assert story.shard.groups == {}
+
+
+def test_a_group_and_its_offsets_are_deleted_by_one_batch_if_they_fit() -> None:
+    story = Story()
+    story >> Commit(offset=1) << Ok("")
+    story >> Commit(offset=1, topic_partition=OTHER) << Ok("")
+    story >> Delete() << Ok("")
+    assert story.log.headers[-1].record_count == 3
+
+
+def test_a_deletion_that_fails_in_part_leaves_what_the_log_has() -> None:
+    story = Story()
+    story.log.max_batch_bytes = SMALL_BATCH_BYTES
+    for index in range(5):
+        story >> Commit(offset=1, topic_partition=("orders", index)) << Ok("")
+    story >> Fail(ErrorCode.NONE) >> Fail()
+    story >> Delete() << Refused("", ErrorCode.COORDINATOR_NOT_AVAILABLE)
+    remaining = {("orders", 2): 1, ("orders", 3): 1}
+    assert story.offsets() == remaining
+    story >> FailOver()
+    assert story.offsets() == remaining
+
+
+@pytest.mark.parametrize("cause", ["expiry", "deleted topic"])
+def test_a_group_whose_tombstones_are_too_large_holds_up_no_other_group(cause: str) -> None:
+    story = Story(retention_ms=1_000)
+    long_id = "g" * SMALL_BATCH_BYTES
+    for story.id in (long_id, "g"):
+        for index in range(5):
+            story >> Commit(offset=1, topic_partition=("orders", index)) << Ok("")
+    story.log.max_batch_bytes = SMALL_BATCH_BYTES
+    if cause == "expiry":
+        story >> Wait(1_000)
+        assert not story.shard.expire_offsets_and_groups(story.turn)
+    else:
+        story.shard.topics_deleted(story.turn, {"orders"})
+    story >> Replicate()
+    assert story.offsets() == {}
+    story.id = long_id
+    assert len(story.offsets()) == 5
+    story.log.max_batch_bytes = 10 * SMALL_BATCH_BYTES
+    story.shard.expire_offsets_and_groups(story.turn)
+    story >> Replicate()
+    assert story.offsets() == {}
 
 
 def test_a_member_whose_session_expired_cannot_commit() -> None:

@@ -563,6 +563,46 @@ def test_unused_ids_expire_in_portions(monkeypatch: pytest.MonkeyPatch) -> None:
     assert coordinator.shard.entries == {}
 
 
+def with_ids(state: State, *ids: str) -> Coordinator:
+    """Return a coordinator whose log takes batches of at most 200 bytes."""
+    batch = [records.state_record(id, stored(state)) for id in ids]
+    coordinator = Coordinator(log=FakeShardLog(batch, len(batch)))
+    coordinator.log.max_batch_bytes = 200
+    coordinator.pass_time(TransactionSettings().expiration_ms)
+    return coordinator
+
+
+def test_unused_ids_expire_in_batches_that_fit_the_size_limit() -> None:
+    """KAFKA-13099."""
+    coordinator = with_ids(State.EMPTY, *(f"id-{number}" for number in range(50)))
+    assert not coordinator.shard.expire_ids(coordinator.turn)
+    assert coordinator.shard.entries == {}
+    assert [record.value for record in coordinator.log.records[50:]] == [None] * 50
+
+
+def test_an_id_whose_tombstone_is_too_large_is_reported_and_holds_up_no_other() -> None:
+    coordinator = with_ids(State.EMPTY, "before", "x" * 200, "after")
+    coordinator.shard.expire_ids(coordinator.turn)
+    assert list(coordinator.shard.entries) == ["x" * 200]
+    [warning] = [trace for trace in coordinator.turn.traces if isinstance(trace, Warned)]
+    assert "max.message.bytes" in warning.text
+
+
+def test_expiry_that_writes_nothing_waits_for_the_next_round(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(shard, "EXPIRED_PER_TURN", 1)
+    coordinator = with_ids(State.EMPTY, "first", "second")
+    coordinator.log.failures = [ErrorCode.NOT_ENOUGH_REPLICAS]
+    assert not coordinator.shard.expire_ids(coordinator.turn)
+
+
+def test_a_transaction_whose_abort_is_too_large_holds_up_no_other() -> None:
+    coordinator = with_ids(State.ONGOING, "x" * 200, "short")
+    assert coordinator.shard.abort_overdue(coordinator.turn, 10) == 1
+    assert coordinator.shard.entries["short"].transaction.state is State.PREPARE_ABORT
+
+
 def test_the_number_of_ids_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     bounded = msgspec.structs.replace(LIMITS, transactional_ids_per_shard=1)
     monkeypatch.setattr(shard, "LIMITS", bounded)

@@ -24,6 +24,7 @@ class FakeShardLog:
 
     tp = TopicPartition(OFFSETS_TOPIC, 0)
     leader_epoch = 5
+    max_batch_bytes = 1 << 20
     chunk = 3
     """How many records one read returns."""
 
@@ -65,6 +66,8 @@ class FakeShardLog:
         failure = self.failures.pop(0) if self.failures else ErrorCode.NONE
         if failure:
             raise ApiError(failure)
+        if len(batch) > self.max_batch_bytes:
+            raise ApiError(ErrorCode.MESSAGE_TOO_LARGE)
         base_offset = len(self.records)
         header = read_header(batch)
         self.headers.append(header)

@@ -243,7 +243,6 @@ def _renew_session(
         try:
             _remove_member(table, group, member_id, MemberChangeKind.SESSION_EXPIRED, later_turn)
         except ApiError:
-            # Too few replicas are in sync.
             deadlines.add(later_turn, offsets.AGAIN_MS, session)
 
     if member_id in group.heard:

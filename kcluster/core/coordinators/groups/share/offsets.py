@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Turn
 
 AGAIN_MS: Final = 500
-"""A record of the group is tried again after this time when too few replicas are in sync."""
+"""A record of the group is tried again after this time when the log has refused it."""
 
 
 def partitions_of(image: ClusterImage, topics: Iterable[TopicId]) -> frozenset[TopicIdPartition]:
