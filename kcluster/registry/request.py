@@ -2,8 +2,9 @@
 
 Reading any part can raise RegistryError.
 
-Clients differ in what they send. Unknown parameters and fields are ignored, null stands for a
-missing field, `True` is `true`, and a path may end with a slash.
+Clients differ in what they send. Unknown parameters and fields are ignored, except for settings
+(`config_settings.py`). Null stands for a missing field, `True` is `true`, and a path may end with a
+slash.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from urllib.parse import parse_qsl, unquote
 import msgspec
 
 from kcluster.registry.changes import NOT_GIVEN
+from kcluster.registry.config_settings import why_unsupported
 from kcluster.registry.errors import RegistryError, RegistryErrorCode
 from kcluster.registry.records import (
     NUMBER_MAX,
@@ -30,6 +32,7 @@ from kcluster.registry.subjects import LATEST
 SUBJECT_CHARACTERS_MAX: Final = 1000
 
 CONTEXTS: Final = "contexts: all subjects share one set of ids"
+METADATA: Final = "metadata of schemas, such as tags"
 RULES: Final = "rules (ruleSet), such as those for migration and encryption"
 
 _NOT_FOLLOWED: Final = (
@@ -37,8 +40,6 @@ _NOT_FOLLOWED: Final = (
     "referenceFormat", "resourceType", "ruleType",
 )  # fmt: skip
 """The parameters in `rest/resources` of Confluent's registry that have no effect here."""
-
-_REFUSED_SETTINGS: Final = ("alias", "compatibilityGroup", "defaultMetadata", "overrideMetadata")
 
 T = TypeVar("T")
 
@@ -55,10 +56,13 @@ class _SchemaBody(msgspec.Struct, rename="camel"):
     version: Number | None = None
     metadata: dict[str, Any] | None = None
     rule_set: dict[str, Any] | None = None
+    schema_tags_to_add: Any = None
+    schema_tags_to_remove: Any = None
 
 
-class _ConfigBody(msgspec.Struct):
+class _ConfigBody(msgspec.Struct, rename="camel"):
     compatibility: str | None = None
+    compatibility_level: Any = None
     normalize: bool | None = None
 
 
@@ -155,8 +159,9 @@ class RestRequest:
         body = self._decode_body(_SchemaBody)
         if any((body.rule_set or {}).values()):
             raise unsupported_error(RULES)
-        if any((body.metadata or {}).values()):
-            raise unsupported_error("metadata of schemas")
+        changes_tags = body.schema_tags_to_add or body.schema_tags_to_remove
+        if changes_tags or any((body.metadata or {}).values()):
+            raise unsupported_error(METADATA)
         if not body.schema:
             message = "Empty schema: the field `schema` is missing."
             raise RegistryError(RegistryErrorCode.INVALID_SCHEMA, message)
@@ -174,14 +179,18 @@ class RestRequest:
             deleted=False,
         )
 
-    def config_from_body(self) -> SubjectConfig:
+    def config_from_body(self, current_level: str | None) -> SubjectConfig:
+        """The settings in the body. `current_level` is the compatibility level that applies now."""
         body = self._decode_body(_ConfigBody)
         for name, value in self._decode_body(dict).items():
             if value and name in ("defaultRuleSet", "overrideRuleSet"):
-                raise unsupported_error(RULES)
-            if value and name in _REFUSED_SETTINGS:
-                raise unsupported_error(f"the setting {name}")
+                raise unsupported_error(f"{RULES}, so it refuses the setting {name}")
+            if unsupported := why_unsupported(name, value):
+                raise unsupported_error(unsupported)
         level = body.compatibility
+        if level is None and body.compatibility_level not in (None, "", current_level):
+            message = "Only responses have compatibilityLevel. Set the level with compatibility."
+            raise RegistryError(RegistryErrorCode.INVALID_LEVEL, message)
         return SubjectConfig(self.optional_subject, level and level.upper(), body.normalize)
 
     def mode_from_body(self) -> str:

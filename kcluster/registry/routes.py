@@ -16,7 +16,7 @@ from kcluster.registry import changes
 from kcluster.registry.errors import RegistryError, RegistryErrorCode
 from kcluster.registry.formats.schema import InvalidSchema, SchemaType
 from kcluster.registry.records import RawRecord, SchemaVersion
-from kcluster.registry.request import RULES, RestRequest, unsupported_error
+from kcluster.registry.request import METADATA, RULES, RestRequest, unsupported_error
 from kcluster.registry.subjects import LATEST, Subjects
 
 
@@ -309,6 +309,12 @@ def _check_compatibility(subjects: Subjects, request: RestRequest) -> object:
     return {"is_compatible": not reasons} | messages
 
 
+@_add_route("GET", SchemasTopicAccess.NOTHING, "/subjects/{subject}/metadata")
+@_add_route("POST", SchemasTopicAccess.NOTHING, "/subjects/{subject}/versions/{version}/tags")
+def _refuse_metadata(subjects: Subjects, request: RestRequest) -> object:
+    raise unsupported_error(METADATA)
+
+
 # --- levels and modes -------------------------------------------------------------------------
 
 _CONFIG: Final = ("/config", "/config/{subject}")
@@ -326,7 +332,8 @@ def _get_config(subjects: Subjects, request: RestRequest) -> object:
 
 @_add_route("PUT", SchemasTopicAccess.WRITE, *_CONFIG)
 def _set_config(subjects: Subjects, request: RestRequest) -> object:
-    config = request.config_from_body()
+    current_level = subjects.config(request.optional_subject).compatibility_level
+    config = request.config_from_body(current_level)
     fields = {"compatibility": config.compatibility_level, "normalize": config.normalize}
     present = {name: value for name, value in fields.items() if value is not None}
     return RouteResult(changes.set_config(subjects, config), present)

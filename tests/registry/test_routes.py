@@ -142,6 +142,11 @@ def test_normalizing_makes_schemas_with_another_order_the_same(registry: InMemor
         ("POST /subjects/s/versions", A | {"ruleSet": {"domainRules": [{}]}}, "rules"),
         ("PUT /config", {"defaultRuleSet": {"domainRules": [{}]}}, "rules"),
         ("POST /subjects/s/versions", A | {"metadata": {"properties": {"a": "b"}}}, "metadata"),
+        ("POST /subjects/s/versions", A | {"schemaTagsToAdd": [{"tags": ["PII"]}]}, "tags"),
+        ("POST /subjects/s/versions", A | {"schemaTagsToRemove": [{"tags": ["PII"]}]}, "tags"),
+        ("GET /subjects/s/metadata?key=a&value=b", None, "metadata"),
+        ("POST /subjects/s/versions/1/tags", {"newVersion": 3}, "metadata"),
+        ("PUT /config/s", {"compatibilityLevel": "FULL", "normalize": True}, "compatibilityLevel"),
         ("POST /exporters", None, "exporters"),
         ("POST /subjects/s/versions", {"schema": {"type": "int"}}, r"Expected `str.*\$.schema"),
         ("POST /subjects/s/versions", A | {"schemaType": "XML"}, "'XML' is none of AVRO"),
@@ -154,6 +159,55 @@ def test_a_refusal_with_422_names_its_reason(
     with pytest.raises(RegistryError, match=reason) as raised:
         answer_to(registry, line, body)
     assert raised.value.http_status == 422
+
+
+@pytest.mark.parametrize("path", ["/config", "/config/s"])
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("compatibilityPolicy", "LENIENT"),
+        ("compatibilityPolicy", "LOGICAL"),
+        ("validateFields", True),
+        ("validateNewSchemas", False),
+        ("alias", "t"),
+        ("aliasForDeks", "t"),
+        ("compatibilityGroup", "major"),
+        ("defaultMetadata", {"properties": {"a": "b"}}),
+        ("overrideRuleSet", {"domainRules": [{}]}),
+        ("settingOfTheFuture", 1),
+    ],
+)
+def test_a_setting_that_is_not_followed_is_refused_by_name(
+    registry: InMemory, path: str, name: str, value: object
+) -> None:
+    before = len(registry.log)
+    with pytest.raises(RegistryError, match=name) as raised:
+        answer_to(registry, f"PUT {path}", {"compatibility": "FULL", name: value})
+    assert raised.value.http_status == 422
+    assert len(registry.log) == before
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        dict.fromkeys(["alias", "compatibilityPolicy", "validateNewSchemas", "defaultRuleSet"]),
+        {"alias": "", "compatibilityPolicy": "", "defaultMetadata": {}, "unknown": False},
+        {"compatibilityPolicy": "strict", "validateFields": False, "validateNewSchemas": True},
+        {"validateRules": True},
+        {"validateRules": False},
+        {"compatibilityLevel": "BACKWARD"},
+    ],
+)
+def test_settings_that_ask_for_nothing_new_are_accepted(
+    registry: InMemory, settings: dict[str, object]
+) -> None:
+    body = {"compatibility": "FULL"} | settings
+    assert registry("PUT /config/s", body) == {"compatibility": "FULL"}
+
+
+def test_a_client_may_send_back_the_settings_that_it_has_read(registry: InMemory) -> None:
+    body = registry("GET /config") | {"normalize": True}
+    assert registry("PUT /config", body) == {"normalize": True}
 
 
 @pytest.mark.parametrize("body", [b"{", b"\xff", b'{"x":' + b"[" * 100_000], ids=len)
