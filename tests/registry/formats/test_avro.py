@@ -237,9 +237,32 @@ def test_each_reason_names_its_place_also_in_a_referenced_schema() -> None:
     old = schema(order, item=schema(record(field("long", "price"), name="Item")))
     new = schema(order, item=schema(record(field("int", "price"), field("int"), name="Item")))
     assert new.why_cannot_read(old) == [
-        "Order.items[].price: the reader's int cannot read the writer's long",
-        "Order.items[].a: the reader's field has no default, and the writer lacks it",
+        "Order.items[].price: the reader's int cannot read the writer's long"
+        " (MISSING_UNION_BRANCH)",
+        "Order.items[].a: the reader's field has no default, and the writer lacks it"
+        " (MISSING_UNION_BRANCH)",
     ]
+
+
+@pytest.mark.parametrize(
+    ("reader", "writer", "name"),
+    [
+        (record(name="S"), record(), "NAME_MISMATCH"),
+        (FIXED | {"size": 3}, FIXED, "FIXED_SIZE_MISMATCH"),
+        (ENUM | {"symbols": ["A"]}, ENUM, "MISSING_ENUM_SYMBOLS"),
+        (record(field(["null", "int"])), record(), "READER_FIELD_MISSING_DEFAULT_VALUE"),
+        (record(field(ENUM)), record(), "READER_FIELD_MISSING_DEFAULT_VALUE"),
+        (record(field(ENUM | {"default": "A"})), record(), "TYPE_MISMATCH"),
+        (record(field(array("int"))), record(field(array("long"))), "TYPE_MISMATCH"),
+        ("int", ["null", "int"], "TYPE_MISMATCH"),
+        (["null", "int"], "string", "MISSING_UNION_BRANCH"),
+        (["null", "int"], ["null", "string"], "MISSING_UNION_BRANCH"),
+        (["null", record(field("int"))], record(), "MISSING_UNION_BRANCH"),
+    ],
+)
+def test_a_reason_ends_with_avros_name_for_it(reader: object, writer: object, name: str) -> None:
+    [reason] = schema(reader).why_cannot_read(schema(writer))
+    assert reason.endswith(f" ({name})")
 
 
 def test_shared_definitions_are_compared_once() -> None:
