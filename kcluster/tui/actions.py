@@ -13,6 +13,7 @@ from kcluster.basics.command_hints import make_hints_runnable
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import join_with_and
 from kcluster.cluster.faults import Faults
+from kcluster.cluster.operations.abort_hanging import abort_hanging, find_hanging
 from kcluster.cluster.operations.leader_ahead import kill_leader_ahead_of_isr
 from kcluster.cluster.operations.reassigner import Reassigner
 from kcluster.cluster.operations.repair import repair
@@ -164,13 +165,11 @@ def _unthrottle_action(view: View, step: Step) -> ClusterAction:
 
 def _abort_action(view: View, step: Step) -> ClusterAction:
     def abort() -> None:
-        assert step.partition is not None
         with view.admin(TIMEOUT_MS) as admin:
-            admin.abort_transaction(step.partition, step.ids[0])
+            abort_hanging(admin, find_hanging(admin), f" -c {view.name}")
 
-    options = "" if view.name == DEFAULT_CLUSTER else f" -c {view.name}"
-    command = make_hints_runnable(step.command_line(options))
-    return ClusterAction(command, -1, "aborting", "the transaction is aborted", abort)
+    command = _command_line(view, step.words)
+    return ClusterAction(command, -1, "aborting", "no transaction hangs", abort)
 
 
 def step_action(view: View, step: Step) -> ClusterAction:

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import shlex
-
 import pytest
 from msgspec.structs import replace
 
 from kcluster.basics.partitions import TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.core.metadata import records
-from kcluster.observe.diagnosis.steps import Action, Step
 from kcluster.observe.hanging import HangingTransactions
 from kcluster.wire.bus.monitoring import LoggedTransaction, TransactionReport
 from tests.support.observe.descriptions import image_of
@@ -79,8 +76,3 @@ def test_a_former_leader_is_not_believed() -> None:
     in_logs = [replace(OPEN, leader_epoch=2)]
     readings = [replace(report, in_logs=in_logs) for report in (LEADER, LATER)]
     assert hanging_after(COORDINATOR, *readings) == {}
-
-
-def test_a_partition_that_looks_like_an_option_comes_last_in_the_command() -> None:
-    step = Step(Action.ABORT, (5,), partition=TopicPartition("-x", 0))
-    assert shlex.split(step.command_line(" -c a"))[-4:] == ["-c", "a", "--", "-x-0"]

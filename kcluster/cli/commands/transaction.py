@@ -13,8 +13,8 @@ from msgspec.structs import asdict
 
 from kcluster.basics.command_hints import command_with_name, make_hints_runnable, shell_quote
 from kcluster.basics.partitions import TopicPartition, parse_partition_name
-from kcluster.basics.wording import duration_text, similar_names
-from kcluster.cli.framework import output
+from kcluster.basics.wording import duration_text, pluralize, similar_names
+from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.admin_access import (
     cluster_hint_options,
     find_partitions,
@@ -56,6 +56,9 @@ RESTART_ADVICE = (
     " two-phase commit, such as Flink, may still finish the transaction"
 )
 ABORT_RISK = "aborting loses the records that such a program has checkpointed"
+
+ALL_HANGING = "hanging"
+"""The value of --confirm that confirms `transaction abort --hanging`."""
 
 
 @app.command()
@@ -154,6 +157,8 @@ def _print_list(
     for txn in hanging:
         command = _abort_command_hint(txn)
         output.note(f"{_partition_of(txn)} has a hanging transaction; to end it: {command}")
+    if len(hanging) > 1:
+        output.note("to end all hanging transactions: kcluster transaction abort --hanging")
 
 
 @app.command()
@@ -344,14 +349,18 @@ def _unknown_id_error(admin: Admin, id: str, hint_options: str) -> UsageError:
 @app.command()
 @traits(deletes=True, deletes_records=True)
 def abort(
-    name: str = argument(
-        "NAME|TOPIC-PARTITION", "A transactional id, or with --offset a partition like orders-0."
+    name: str | None = argument(
+        "[NAME|TOPIC-PARTITION]",
+        "A transactional id, or with --offset a partition like orders-0.",
+        default=None,
     ),
     offset: int | None = option(
         "--offset N", "First offset of a hanging transaction in the partition.", min=0
     ),
+    hanging: bool = flag("--hanging", "Abort all transactions that hang, and no others."),
     confirm: str | None = option(
-        "--confirm NAME", "Repeat the name here to abort without a prompt."
+        "--confirm NAME",
+        "Repeat the name here, or with --hanging the word hanging, to abort without a prompt.",
     ),
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
@@ -364,13 +373,22 @@ def abort(
 
     A producer that is fenced has to start again. Consumers with read_committed skip the records of
     the transaction, and read on. A transaction that hangs has no transactional id: it is named by
-    its partition and its first offset.
+    its partition and its first offset. With --hanging, the command succeeds only if it is certain
+    at the end that no transaction hangs.
 
     \b
     kcluster transaction abort billing
     kcluster transaction abort orders-0 --offset 118 --confirm orders-0
+    kcluster transaction abort --hanging --confirm hanging
     """
     at = cluster_hint_options(cluster, bootstrap)
+    if hanging and name is None and offset is None:
+        _abort_all_hanging(cluster, bootstrap, confirm)
+        return
+    if hanging or name is None:
+        what = "transaction abort needs either a name or --hanging"
+        why = "a name, with or without --offset, chooses one transaction; --hanging, all that hang"
+        raise InvalidInput(what, why, f"kcluster transaction ls --open{at}")
     if offset is not None:
         tp = parse_partition(name, f"kcluster transaction abort orders-0 --offset {offset}")
         options = f" --offset {offset}{at}"
@@ -406,9 +424,59 @@ def abort(
     output.success(f"the producer of {name} is fenced; {outcome_text}")
 
 
+def _abort_all_hanging(cluster: str, bootstrap: str | None, confirm: str | None) -> None:
+    from kcluster.cluster.operations.abort_hanging import abort_hanging, find_hanging
+    from kcluster.observe.diagnosis.texts import ABORT_WARNING
+
+    def print_aborted(txn: OpenTransaction) -> None:
+        tp = _partition_of(txn)
+        output.success(f"the transaction at offset {txn.first_offset} of {tp} is aborted")
+
+    at = cluster_hint_options(cluster, bootstrap)
+    with open_group_or_txn_admin(cluster, bootstrap, SUBJECT) as admin:
+        if not _is_owner(cluster, bootstrap):
+            _refuse_cluster_with_acls(admin, at)
+        transactions = find_hanging(admin)
+        if transactions:
+            count = pluralize(len(transactions), "hanging transaction")
+            partitions = format_partitions(sorted(set(map(_partition_of, transactions))))
+            output.note(f"found {count} in {partitions}")
+            output.warning(ABORT_WARNING)
+            hint = f"kcluster transaction abort --hanging{at} --confirm {ALL_HANGING}"
+            _require_confirmation(f"abort {count}?", ALL_HANGING, confirm, hint)
+        abort_hanging(admin, transactions, at, print_aborted)
+    output.success("no transaction hangs")
+
+
+def _is_owner(cluster: str, bootstrap: str | None) -> bool:
+    """Whether the command connects as the owner of a local cluster, to whom ACLs do not apply."""
+    target = connection_options.broker_target(cluster, bootstrap)
+    return target.where is None and target.user is None and target.security is None
+
+
+def _refuse_cluster_with_acls(admin: Admin, hint_options: str) -> None:
+    """Raise UsageError unless the cluster has no authorizer. A transaction coordinator silently
+    leaves out the ids and topics that a user may not describe, so their transactions seem to
+    hang."""
+    try:
+        admin.describe_acls()
+    except ApiError as error:
+        if error.code is ErrorCode.SECURITY_DISABLED:
+            return
+        if error.code is not ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
+            raise
+    why = "the cluster has ACLs, and a live transaction that they hide from you would seem to hang"
+    raise UsageError("nothing was aborted", why, f"kcluster transaction ls --open{hint_options}")
+
+
 def _confirm_abort(question: str, name: str, confirm: str | None, options: str) -> None:
-    """Ask `question`, unless `--confirm` gives `name`. Raises UsageError if the answer is no."""
+    """Have the user confirm the abort of the transactional id or the partition `name`."""
     hint = command_with_name("transaction abort", name, f"{options} --confirm {shell_quote(name)}")
+    _require_confirmation(question, name, confirm, hint)
+
+
+def _require_confirmation(question: str, name: str, confirm: str | None, hint: str) -> None:
+    """Ask `question`, unless `--confirm` gives `name`. Raises UsageError if the answer is no."""
     if confirm is not None and confirm != name:
         why = f"that is {name}"
         raise InvalidInput(f"--confirm {confirm} is not the name of what to abort", why, hint)

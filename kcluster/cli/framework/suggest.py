@@ -354,7 +354,10 @@ def _with_confirm_option(name: Words, rest: Words, context: Any) -> Words:
         return [*name, "--help"]
     if params["confirm"] is not None:
         return [*name, *rest]
-    return [*name, "--confirm", params.get("name", params["cluster"]), *rest]
+    confirmed = params.get("name", params["cluster"])
+    if confirmed is None:
+        return [*name, "--help"]
+    return [*name, "--confirm", confirmed, *rest]
 
 
 def _without_auth_options(words: Sequence[str], command: Any) -> Words:

@@ -3,6 +3,7 @@
 An operation reports its progress to a callback, returns a result, and prints nothing. It raises a
 UsageError when it misses its goal.
 
+    abort_hanging       aborts all hanging transactions
     kill                kills processes, and measures each failover
     leader_ahead        kills a leader while its followers lack its newest records
     repair              ends all faults, and starts all processes

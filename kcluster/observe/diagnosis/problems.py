@@ -373,17 +373,11 @@ class _Diagnosis:
 
     def find_hanging_transactions(self) -> Iterator[Problem]:
         blocked = [p for p in self._snapshot.partitions if p.hanging_offsets]
-        steps = [
-            Step(Action.ABORT, (offset,), partition=partition.tp)
-            for partition in blocked
-            for offset in partition.hanging_offsets
-        ]
-        if steps:
-            subject = (
-                "a hanging transaction blocks" if len(steps) == 1 else "hanging transactions block"
-            )
+        if blocked:
+            count = sum(len(partition.hanging_offsets) for partition in blocked)
+            subject = "a hanging transaction blocks" if count == 1 else "hanging transactions block"
             text = f"{subject} consumers with read_committed in {partition_names(blocked)}"
-            yield Problem(Kind.HANGING_TRANSACTION, text, steps=steps)
+            yield Problem(Kind.HANGING_TRANSACTION, text, steps=[Step(Action.ABORT)])
 
     # --- the rest -------------------------------------------------------------------------
 

@@ -8,8 +8,6 @@ from typing import assert_never
 
 import msgspec
 
-from kcluster.basics.command_hints import command_with_name
-from kcluster.basics.partitions import TopicPartition
 from kcluster.supervisor_client.process_commands import format_process_command
 from kcluster.wire.bus import control as c
 
@@ -35,24 +33,17 @@ class Action(enum.IntEnum):
 class Step(msgspec.Struct, frozen=True):
     action: Action
     ids: tuple[int, ...] = ()
-    """The ids of the processes, with HEAL the numbers of the faults, and with ABORT the first
-    offset of the transaction."""
+    """The ids of the processes, or with HEAL the numbers of the faults."""
     restarted_ids: tuple[int, ...] = ()
     """The brokers that HEAL restarts, because the faults have failed their logs."""
-    partition: TopicPartition | None = None
-    """The partition in which ABORT ends a transaction."""
 
     def command_line(self, options: str = "") -> str:
         """Return the command that takes this step. `options` begins with a space."""
-        if self.partition is None:
-            return f"kcluster {self.words}{options}"
-        name = str(self.partition)
-        own = f" --offset {self.ids[0]} --confirm {name}"
-        return command_with_name(self.words, name, own + options)
+        return f"kcluster {self.words}{options}"
 
     @property
     def words(self) -> str:
-        """The arguments of `kcluster` that take this step, without those about `partition`."""
+        """The arguments of `kcluster` that take this step."""
         ids = list(self.ids)
         match self.action:
             case Action.RESUME:
@@ -68,18 +59,16 @@ class Step(msgspec.Struct, frozen=True):
             case Action.UNTHROTTLE:
                 return "reassign --throttle none"
             case Action.ABORT:
-                return "transaction abort"
+                return "transaction abort --hanging --confirm hanging"
         assert_never(self.action)
 
 
 def merge_steps(steps: Iterable[Step]) -> list[Step]:
-    """Return one step for each action among these steps, in the order in which they work. Each
-    ABORT stays a step of its own, because its command takes one transaction."""
+    """Return one step for each action among these steps, in the order in which they work."""
     by_action: dict[Action, list[Step]] = {}
     for step in steps:
         by_action.setdefault(step.action, []).append(step)
-    aborts = by_action.pop(Action.ABORT, [])
-    merged = [
+    return [
         Step(
             action=action,
             ids=tuple(sorted({id for step in same for id in step.ids})),
@@ -87,4 +76,3 @@ def merge_steps(steps: Iterable[Step]) -> list[Step]:
         )
         for action, same in sorted(by_action.items())
     ]
-    return merged + aborts

@@ -50,7 +50,7 @@ def describe_step(step: Step) -> str:
         case Action.UNTHROTTLE:
             return "remove the throttle"
         case Action.ABORT:
-            return f"abort the transaction at offset {step.ids[0]} of {step.partition}"
+            return "abort all hanging transactions"
     assert_never(step.action)
 
 

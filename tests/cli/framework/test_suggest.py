@@ -71,6 +71,7 @@ DELETING = {name for name, traits in TRAITS.items() if traits.deletes}
         ("purge --yes", "purge --confirm dev"),
         ("purge -c other -f", "purge --confirm other -c other"),
         ("transaction abort billing -y", "transaction abort --confirm billing billing"),
+        ("transaction abort --hanging -y", "transaction abort --help"),
         ("topic delete orders --force", "topic delete orders --yes"),
         ("user rm alice --yes", "user rm alice"),
         ("decommission", "remove-broker --help"),

@@ -177,6 +177,8 @@ def test_transactions(shell: Shell, own_cluster: Callable[..., LiveCluster]) -> 
         producer.close()
     shell.example("kcluster transaction describe orders-0", "hanging")
     shell.example("kcluster transaction abort orders-0 --offset 118 --confirm orders-0", "aborted")
+    write_hanging_transaction(cluster, TopicPartition("orders", 2))
+    shell.example("kcluster transaction abort --hanging --confirm hanging", "orders-2 is aborted")
 
 
 @pytest.mark.extended

@@ -79,7 +79,7 @@ def test_the_printed_steps_free_the_consumers(terminal: Callable[..., Terminal])
         lose_markers(cluster, consumer)
 
         repair = cluster.run("repair", "-c", cluster.name)
-        assert (repair.returncode, repair.stderr.count("transaction abort")) == (0, 3)
+        assert (repair.returncode, repair.stderr.count("transaction abort")) == (0, 1)
         # The transaction coordinator now has a transaction of the same id in another partition.
         other = begin(config, "a", 1)
         run(cluster, "produce three later --partition 0")
@@ -87,9 +87,9 @@ def test_the_printed_steps_free_the_consumers(terminal: Callable[..., Terminal])
             consumer.committed([FIRST], timeout=1)
 
         status = cluster.status()
-        assert (status.exit_code, len(status.steps)) == (EXIT_UNHEALTHY, 3)
+        assert (status.exit_code, len(status.steps)) == (EXIT_UNHEALTHY, 1)
         doctor = cluster.run("doctor", "-c", cluster.name)
-        assert (doctor.returncode, doctor.stdout.count("--confirm")) == (EXIT_UNHEALTHY, 3)
+        assert (doctor.returncode, doctor.stdout.count("--confirm")) == (EXIT_UNHEALTHY, 1)
         external = kcluster("status", "-b", config["bootstrap.servers"])
         assert external.returncode == 0
         assert re.search(
@@ -99,11 +99,11 @@ def test_the_printed_steps_free_the_consumers(terminal: Callable[..., Terminal])
         assert "stays at 0, because of a hanging transaction" in described.stdout
 
         tui = terminal("top", "-c", cluster.name, size=(200, 40))
-        tui.until_seen("DEGRADED", "to abort the transaction")
+        tui.until_seen("DEGRADED", "to abort all hanging transactions")
         tui.press("!")
-        tui.until_seen(f"transaction abort three-0 --offset 1 --confirm three-0 -c {cluster.name}")
-        cluster.take_step(status.steps[0])
-        cluster.take_step(status.steps[1])
+        tui.until_seen(f"transaction abort --hanging --confirm hanging -c {cluster.name}")
+        for offset in (0, 1):
+            run(cluster, f"transaction abort three-0 --offset {offset} --confirm three-0")
         tui.until_seen("a hanging transaction blocks")
         tui.press("h")
         tui.until_seen("an abort hides the records")
