@@ -26,11 +26,12 @@ import time
 from collections.abc import AsyncIterator, Callable
 from typing import Any, TypeVar, cast
 
-from kcluster.client.consumer_base import poll_for_loop
+from kcluster.client.consumer_base import LOOP_RECORDS, POLL_MS
 from kcluster.client.generated.async_admin import AsyncAdminMethods
 from kcluster.client.generated.async_consumer import AsyncConsumerMethods
 from kcluster.client.generated.async_producer import AsyncProducerMethods
-from kcluster.client.producer_base import check_partition_and_timestamp, convert_record
+from kcluster.client.overrides import flush_for_block, poll_for_loop
+from kcluster.client.producer_base import CLOSE_S, check_partition_and_timestamp, convert_record
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import (
     HELD,
@@ -72,9 +73,9 @@ class AsyncProducer(AsyncProducerMethods):
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         try:
             if kind is None:
-                # The `flush` of a subclass may send records of its own, and may return None.
-                has_timed_out = await self.flush() is False
-                await self._run(self._deliver_all(has_timed_out=has_timed_out))
+                flush = flush_for_block(self, CLOSE_S)
+                outcome = await flush.attempt_async()
+                await self._run(self._deliver_after_flush(flush, outcome))
         finally:
             self.close()
 
@@ -159,9 +160,9 @@ class AsyncConsumer(AsyncConsumerMethods, OldConsumerAliases):
 
     async def __aiter__(self) -> AsyncIterator[ConsumerRecord]:
         """Yields records, and never ends. See `Consumer.__iter__`."""
-        poll = poll_for_loop(self.poll)
+        poll = poll_for_loop(self, POLL_MS, LOOP_RECORDS)
         while True:
-            self._looped = await poll()
+            self._looped = await poll.call_async()
             self._rest = iter(self._looped)
             for consumed in self._rest:
                 yield consumed
@@ -169,9 +170,9 @@ class AsyncConsumer(AsyncConsumerMethods, OldConsumerAliases):
     async def read_to_end(self) -> AsyncIterator[ConsumerRecord]:
         """Yields the records that existed when the partitions were assigned, then ends."""
         self._put_back_unread_records()
-        poll = poll_for_loop(self.poll, stops_at_end=True)
+        poll = poll_for_loop(self, POLL_MS, LOOP_RECORDS, stops_at_end=True)
         while not self.is_at_end:
-            self._looped = await poll()
+            self._looped = await poll.call_async()
             self._rest = iter(self._looped)
             for consumed in self._rest:
                 yield consumed

@@ -17,9 +17,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from kcluster.client.consumer_base import LOOP_RECORDS, POLL_MS
 from kcluster.client.consumer_base import Callback as Callback  # noqa: PLC0414 - its old path
-from kcluster.client.consumer_base import poll_for_loop
 from kcluster.client.generated.consumer import ConsumerMethods
+from kcluster.client.overrides import poll_for_loop
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import defers_interrupts
 from kcluster.client_core.consumer_types import ConsumerRecord
@@ -70,10 +71,10 @@ class Consumer(ConsumerMethods, OldConsumerAliases):
 
     def _iterate_records(self, *, stops_at_end: bool) -> Iterator[ConsumerRecord]:
         self._put_back_unread_records()
-        poll = poll_for_loop(self.poll, stops_at_end=stops_at_end)
+        poll = poll_for_loop(self, POLL_MS, LOOP_RECORDS, stops_at_end=stops_at_end)
         while not (stops_at_end and self.is_at_end):
             # The list is stored first, because KeyboardInterrupt can be raised after `iter`.
-            self._rest = self._looped = poll()
+            self._rest = self._looped = poll.call()
             self._rest = iter(self._rest)
             yield from self._rest
 

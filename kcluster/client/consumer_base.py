@@ -6,12 +6,10 @@ Methods that wait are generators; see `runners/runner.py`. The others use the st
 
 from __future__ import annotations
 
-import inspect
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager, suppress
-from functools import partial
+from contextlib import AbstractContextManager
 from typing import Any, Final, TypeVar, Unpack, cast
 
 from kcluster.basics import clock
@@ -77,19 +75,6 @@ LOOP_RECORDS: Final = 500
 Callback = Callable[[list[TopicPartition]], None]
 
 T = TypeVar("T")
-
-
-def poll_for_loop(poll: Callable[..., T], **options: bool) -> Callable[[], T]:
-    """Return a consumer's `poll` with the arguments with which a loop calls it.
-
-    A subclass may override `poll` with the old keyword `limit` or with `max_records`, and no single
-    call fits both."""
-    signature = inspect.signature(poll)
-    if "max_records" not in signature.parameters:
-        with suppress(TypeError):
-            signature.bind(limit=LOOP_RECORDS, **options)
-            return partial(poll, limit=LOOP_RECORDS, **options)
-    return partial(poll, POLL_MS, LOOP_RECORDS, **options)
 
 
 class ConsumerBase(ClientRunner):
@@ -447,6 +432,7 @@ class ConsumerBase(ClientRunner):
         Raises ApiError when the group refuses this member, and once for each topic or partition
         that cannot be read. The other partitions go on, and `seek` continues after damaged
         records."""
+        self._own_calls += 1
         call_timeout = CallTimeout(timeout_ms)
         core = self._core
         group = core.group

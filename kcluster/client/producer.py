@@ -19,7 +19,6 @@ producer continues. A producer with a transactional id cannot be used in the chi
 
 from __future__ import annotations
 
-import inspect
 import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
@@ -28,7 +27,9 @@ from kcluster.basics import clock
 from kcluster.basics.forks import HERE, used_after_fork_error
 from kcluster.basics.partitions import NO_LEADER
 from kcluster.client.generated.producer import ProducerMethods
+from kcluster.client.overrides import flush_for_block, flush_for_close
 from kcluster.client.producer_base import (
+    CLOSE_S,
     ProducerBase,
     check_partition_and_timestamp,
     convert_record,
@@ -137,9 +138,9 @@ class Producer(ProducerMethods):
             return  # The program has closed it, or it belongs to the parent of this process.
         try:
             if kind is None:
-                # The `flush` of a subclass may send records of its own, and may return None.
-                has_timed_out = self.flush() is False
-                self._run(self._deliver_all(has_timed_out=has_timed_out))
+                flush = flush_for_block(self, CLOSE_S)
+                outcome = flush.attempt()
+                self._run(self._deliver_after_flush(flush, outcome))
         finally:
             self.close()
 
@@ -153,11 +154,10 @@ class Producer(ProducerMethods):
         try:
             if timeout is not None and not (self._is_forked_copy or self._is_closed):
                 began = clock.monotonic()
-                # A subclass may have a `flush` without a timeout.
-                arguments = [timeout] if inspect.signature(self.flush).parameters else []
-                has_timed_out = self.flush(*arguments) is False
+                flush = flush_for_close(self, timeout)
+                outcome = flush.attempt()
                 spent = clock.monotonic() - began
-                self._run(self._deliver_all(timeout, spent=spent, has_timed_out=has_timed_out))
+                self._run(self._deliver_after_flush(flush, outcome, timeout, spent=spent))
         finally:
             self._close_and_note_losses("call close(timeout=10), or end a `with` block normally")
 

@@ -14,6 +14,7 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import pluralize
 from kcluster.client.argument_checks import INT64_MAX, ArgumentChecker, checks_arguments
 from kcluster.client.notes import log_note
+from kcluster.client.overrides import OverridableMethod
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import defers_interrupts, run_user_callbacks
 from kcluster.client.runners.runner import CALLBACKS, CallTimeout, ClientRunner, Deadline, Waiting
@@ -245,10 +246,33 @@ class ProducerBase(ClientRunner):
         message = f"some records were not acknowledged within {timeout:g} s"
         raise ApiError(ErrorCode.REQUEST_TIMED_OUT, message)
 
+    def _deliver_after_flush(
+        self,
+        flush: OverridableMethod,
+        outcome: object,
+        timeout: float = CLOSE_S,
+        *,
+        spent: float = 0,
+    ) -> Waiting[None]:
+        """Deliver what `flush` has left, and then raise its error if it has one. `outcome` is its
+        result or its error. An override may send records of its own, and may return None."""
+        if not isinstance(outcome, Exception):
+            yield from self._deliver_all(timeout, spent=spent, has_timed_out=outcome is False)
+            return
+        if not flush.has_reached_client:
+            yield from self._deliver_all(timeout, spent=spent)
+        if flush.is_callable:
+            raise outcome
+        log_note(
+            f"{type(self).__name__} has delivered its records without calling its flush: {outcome}."
+            " Give that method the parameters (self, timeout=60)."
+        )
+
     def _impl_flush(self, timeout: float = CLOSE_S) -> Waiting[bool]:
         """Send all buffered records, and wait until each is acknowledged or has failed.
 
         Returns False when `timeout` seconds were over first."""
+        self._own_calls += 1
         call_timeout = CallTimeout(timeout * 1000)
         core = self._core
         core.flush(self._now_ms())

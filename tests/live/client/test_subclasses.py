@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
+from unittest import mock
 
 import pytest
 
 from kcluster.client import ApiError, AsyncConsumer, AsyncProducer, Consumer, Producer
+from tests.support.client import overrides
 from tests.support.live.client_transports import Way
+from tests.support.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 
@@ -81,7 +85,15 @@ class ByPosition:
         return super().poll(timeout_ms, *more, **options)
 
 
-@pytest.mark.parametrize("override", [OnlyTimeout, WithLimit, WithMaxRecords, ByPosition])
+class AddedParameter:
+    def poll(self, timeout_ms=100, is_verbose=False, **options):
+        assert is_verbose is False
+        return super().poll(timeout_ms, **options)
+
+
+@pytest.mark.parametrize(
+    "override", [OnlyTimeout, WithLimit, WithMaxRecords, ByPosition, AddedParameter]
+)
 def test_a_loop_can_call_an_overridden_poll(way: Way, override: type) -> None:
     topic = way.topic(partitions=1)
     with Producer(**way.where) as producer:
@@ -102,3 +114,86 @@ def test_a_loop_can_call_an_overridden_poll(way: Way, override: type) -> None:
     with Blocking(topics=topic, **way.where) as consumer:
         assert [record.value for record in consumer.read_to_end()] == [b"book"]
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("installer", overrides.INSTALLERS)
+@pytest.mark.parametrize("caller", overrides.FLUSH_CALLERS)
+def test_each_shape_of_flush_is_called_and_the_record_is_delivered(
+    cluster: LiveCluster, caller: overrides.Method, installer: str
+) -> None:
+    topic = cluster.topic(partitions=1)
+    install = overrides.INSTALLERS[installer]
+    for name, shape in overrides.FLUSH_SHAPES.items():
+        spies: list[mock.Mock] = []
+
+        def spy_on(own, shape=shape, spies=spies):
+            spies.append(mock.Mock(wraps=own))
+            return shape(spies[-1])
+
+        create = partial(install, name="flush", shape=spy_on, where=cluster.bootstrap)
+        delivery = overrides.run(caller, create, topic)
+        assert delivery.is_done, name
+        assert delivery.error is None, name
+        assert any(spy.called for spy in spies), name
+
+
+@pytest.mark.parametrize("installer", overrides.INSTALLERS)
+def test_each_loop_reads_through_each_shape_of_poll(cluster: LiveCluster, installer: str) -> None:
+    topic = cluster.topic(partitions=1)
+    with Producer(cluster.bootstrap) as producer:
+        producer.send(topic, b"book")
+    install = overrides.INSTALLERS[installer]
+    for name, shape in overrides.POLL_SHAPES.items():
+        options = {"where": cluster.bootstrap, "topics": topic}
+        create = partial(install, name="poll", shape=shape, **options)
+        for caller in overrides.POLL_CALLERS:
+            assert overrides.run(caller, create) == [b"book"], (name, caller)
+
+
+def test_a_loop_gives_its_timeout_to_a_mock_of_poll(way: Way) -> None:
+    with Consumer(topics=way.topic(partitions=1), **way.where) as consumer:
+        with mock.patch.object(consumer, "poll", wraps=consumer.poll) as poll:
+            list(consumer.read_to_end())
+        poll.assert_called_with(500, 500, stops_at_end=True)
+
+
+def test_a_loop_does_not_poll_again_after_an_override_has_failed_with_records(way: Way) -> None:
+    topic = way.topic(partitions=1)
+    with Producer(**way.where) as producer:
+        producer.send(topic, b"book")
+
+    def decode(record, encoding):
+        return record.value.decode(encoding)
+
+    class Buggy(Consumer):
+        def poll(self, *args, **kwargs):
+            return [decode(record) for record in super().poll(*args, **kwargs)]
+
+    with pytest.raises(TypeError, match="decode"), Buggy(topics=topic, **way.where) as consumer:
+        list(consumer.read_to_end())
+
+
+@pytest.mark.parametrize("caller", overrides.FLUSH_CALLERS)
+def test_records_are_delivered_if_no_call_fits_flush(
+    way: Way, caller: overrides.Method, caplog: pytest.LogCaptureFixture
+) -> None:
+    def shape(own):
+        return lambda first, second: own()
+
+    create = partial(overrides.as_subclass, name="flush", shape=shape, **way.where)
+    assert overrides.run(caller, create, way.topic(partitions=1)).is_done
+    assert "without calling its flush" in caplog.text
+
+
+@pytest.mark.parametrize("caller", overrides.FLUSH_CALLERS)
+def test_the_error_of_a_flush_is_raised_after_the_records_are_delivered(
+    way: Way, caller: overrides.Method
+) -> None:
+    topic = way.topic(partitions=1)
+    flush = mock.Mock(side_effect=TypeError("a set is not JSON"))
+    create = partial(overrides.as_subclass, name="flush", shape=lambda _: flush, **way.where)
+    with pytest.raises(TypeError, match="not JSON"):
+        overrides.run(caller, create, topic)
+    assert flush.call_count == 1
+    with Consumer(topics=topic, **way.where) as consumer:
+        assert [record.value for record in consumer.read_to_end()] == [b"book"]
