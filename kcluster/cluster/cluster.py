@@ -556,6 +556,12 @@ class Cluster(OldClusterAliases):
         """End processes with a controlled shutdown.
 
         A process that still runs after `timeout` is killed."""
+        if broker is None and not role:
+            raise ArgumentError(
+                "stop needs the processes to end",
+                f"name them by id, or with {', '.join(RoleSelector.__annotations__)}",
+                hint="close(), which ends the whole cluster",
+            )
         ids = process_control.resolve_processes(self._local, broker, more, role)
         return process_control.send_command(
             self._local, c.Stop(ids, seconds_to_ms("timeout", timeout))

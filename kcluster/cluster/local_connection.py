@@ -95,7 +95,12 @@ class LocalConnection(ClusterConnection):
     def schema_registry_url(self) -> str:
         if not self._initial_file.registry_url:
             what = f"cluster {self.name} has no schema registry"
-            raise InvalidInput(what, "", "Cluster(schema_registry=True)")
+            hint = (
+                "Cluster(schema_registry=True);"
+                " with the fixture kcluster, @pytest.mark.kcluster(schema_registry=True);"
+                " with kcluster_session, kcluster_schema_registry = true in pytest's configuration"
+            )
+            raise InvalidInput(what, "", hint)
         return self._initial_file.registry_url
 
     def client_arguments(self, bootstrap: str, settings: Mapping[str, Any]) -> dict[str, Any]:

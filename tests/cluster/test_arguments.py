@@ -100,6 +100,12 @@ def test_a_wrong_value_is_refused_before_a_broker_is_touched(
     assert {broker.state for broker in cluster.status().brokers} == {"running"}
 
 
+def test_stop_without_arguments_names_close(cluster: Cluster) -> None:
+    with pytest.raises(ArgumentError, match="leader_of") as caught:
+        cluster.stop()
+    assert caught.value.hint.startswith("close()")
+
+
 def test_an_empty_list_is_accepted_where_it_selects_nothing(cluster: Cluster) -> None:
     nothing: Any = []
     cluster._own_admin.delete_topics(nothing)

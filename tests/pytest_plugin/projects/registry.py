@@ -16,5 +16,6 @@ def test_each_test_finds_only_the_given_schemas(kcluster: Cluster, subject: str)
 
 @pytest.mark.kcluster(schema_registry=False)
 def test_a_mark_turns_the_registry_off(kcluster: Cluster) -> None:
-    with pytest.raises(UsageError, match="has no schema registry"):
+    with pytest.raises(UsageError, match="has no schema registry") as caught:
         _ = kcluster.schema_registry_url
+    assert "@pytest.mark.kcluster(schema_registry=True)" in caught.value.hint
