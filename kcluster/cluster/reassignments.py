@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
@@ -22,7 +23,6 @@ from kcluster.cluster.operations.reassigner import (
 from kcluster.cluster.operations.reassignment_plan import Move
 from kcluster.cluster.operations.remove_broker import remove_broker
 from kcluster.cluster.process_lookup import PartitionName
-from kcluster.cluster.user_warnings import warn_caller
 from kcluster.errors import ArgumentError
 
 REASSIGN_S: Final = 600.0
@@ -30,7 +30,8 @@ REASSIGN_S: Final = 600.0
 
 def _warn_of_shared_racks(step: Step) -> None:
     if isinstance(step, RacksShared):
-        warn_caller(step.warning)
+        # A UserWarning would fail the tests of users who turn warnings into errors.
+        logging.getLogger("kcluster.cluster").warning(step.warning)
 
 
 class Reassignments:

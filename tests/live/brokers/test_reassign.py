@@ -17,6 +17,7 @@ from kcluster import Cluster
 from kcluster.errors import UsageError
 from kcluster.tools.chaos.load.load import CheckedLoad
 from tests.support import commands
+from tests.support.cli.parsing import without_examples
 from tests.support.live import killing
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.load_faults import await_acknowledgements, kill_any
@@ -215,10 +216,12 @@ def test_nonsense_is_refused_in_three_lines(
     cluster: LiveCluster, arguments: list[str], code: int
 ) -> None:
     exit_code, out, err = run(cluster, "reassign", *arguments)
-    assert (exit_code, out, len(err.splitlines())) == (code, "", 3), err
+    assert (exit_code, out, len(without_examples(err))) == (code, "", 3), err
 
 
-def test_each_plan_keeps_racks_apart_or_warns(own_cluster: Callable[..., LiveCluster]) -> None:
+def test_each_plan_keeps_racks_apart_or_warns(
+    own_cluster: Callable[..., LiveCluster], caplog: pytest.LogCaptureFixture
+) -> None:
     cluster = own_cluster("racks", brokers=4, racks=["a", "b", "c", "a"])
     topic = cluster.topic(partitions=6)
     rack_of = {1: "a", 2: "b", 3: "c", 4: "a"}
@@ -236,8 +239,6 @@ def test_each_plan_keeps_racks_apart_or_warns(own_cluster: Callable[..., LiveClu
     assert plan("reassign", "--balance") == ({"abc"}, False)
     assert plan("reassign", "--to", "1,2,3,4") == ({"abc"}, False)
     assert plan("reassign", "--replicas", "2") == ({"ab"}, False)
-    with (
-        Cluster.attach(cluster.name) as connected,
-        pytest.warns(UserWarning, match="share a rack in 6 partitions"),
-    ):
+    with Cluster.attach(cluster.name) as connected:
         connected.reassign(topic, replication_factor=4, dry_run=True)
+    assert "share a rack in 6 partitions" in caplog.text
