@@ -230,21 +230,18 @@ class ProducerBase(ClientRunner):
                     event.is_told = True
                     raise ApiError(event.code, event.message)
 
-    def _deliver_all(
-        self, timeout: float = CLOSE_S, *, spent: float = 0, has_timed_out: bool = False
-    ) -> Waiting[None]:
+    def _deliver_all(self, timeout: float = CLOSE_S, *, spent: float = 0) -> Waiting[None]:
         """Flush at the end of a producer, also the records that callbacks send meanwhile. Raises
-        ApiError if a record may not have been written. `has_timed_out` says that the caller's own
-        flush has timed out already, and `spent` how many seconds of `timeout` it has taken."""
+        ApiError if a record may not have been written. `spent` says how many seconds of `timeout`
+        the caller's own flush has taken."""
         deadline = Deadline(max(timeout - spent, 0) * 1000)
-        while not has_timed_out and (yield from self._impl_flush(deadline.left_ms / 1000)):
+        while (yield from self._impl_flush(deadline.left_ms / 1000)):
             if not self._core.unfinished_count():
                 self.raise_failure()
                 return
             if deadline.is_over:
                 break
-        message = f"some records were not acknowledged within {timeout:g} s"
-        raise ApiError(ErrorCode.REQUEST_TIMED_OUT, message)
+        raise _delivery_timeout(timeout)
 
     def _deliver_after_flush(
         self,
@@ -256,17 +253,18 @@ class ProducerBase(ClientRunner):
     ) -> Waiting[None]:
         """Deliver what `flush` has left, and then raise its error if it has one. `outcome` is its
         result or its error. An override may send records of its own, and may return None."""
-        if not isinstance(outcome, Exception):
-            yield from self._deliver_all(timeout, spent=spent, has_timed_out=outcome is False)
-            return
-        if not flush.has_reached_client:
+        has_failed = outcome is False or isinstance(outcome, Exception)
+        if not (has_failed and flush.has_reached_client):
             yield from self._deliver_all(timeout, spent=spent)
-        if flush.is_callable:
+        if outcome is False:
+            raise _delivery_timeout(timeout)
+        if not flush.is_callable:
+            log_note(
+                f"{type(self).__name__} has delivered its records without calling its flush:"
+                f" {outcome}. Give that method the parameters (self, timeout=60)."
+            )
+        elif isinstance(outcome, Exception):
             raise outcome
-        log_note(
-            f"{type(self).__name__} has delivered its records without calling its flush: {outcome}."
-            " Give that method the parameters (self, timeout=60)."
-        )
 
     def _impl_flush(self, timeout: float = CLOSE_S) -> Waiting[bool]:
         """Send all buffered records, and wait until each is acknowledged or has failed.
@@ -332,3 +330,8 @@ class ProducerBase(ClientRunner):
         """Return this producer for kcluster's own code, which reports lost records itself."""
         self._notes_losses = False
         return self
+
+
+def _delivery_timeout(timeout: float) -> ApiError:
+    message = f"some records were not acknowledged within {timeout:g} s"
+    return ApiError(ErrorCode.REQUEST_TIMED_OUT, message)

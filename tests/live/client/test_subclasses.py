@@ -61,8 +61,13 @@ def test_the_end_of_a_block_fails_if_an_overridden_flush_has_timed_out(way: Way)
         def flush(self):
             return False
 
-    with pytest.raises(ApiError, match="not acknowledged"), TimingOut(**way.where):
-        pass
+    topic = way.topic(partitions=1)
+    with (
+        pytest.raises(ApiError, match="not acknowledged"),
+        TimingOut(linger_ms=30_000, **way.where) as producer,
+    ):
+        delivery = producer.send(topic, b"book")
+    assert delivery.offset == 0, "the buffered record is still delivered"
 
 
 class OnlyTimeout:
