@@ -10,11 +10,9 @@ from __future__ import annotations
 import inspect
 import re
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 if TYPE_CHECKING:
-    from kcluster.client.asynchronous import AsyncConsumer
-    from kcluster.client.consumer import Consumer
     from kcluster.client.runners.runner import ClientRunner
 
 WRONG_CALL: Final = re.compile(
@@ -113,7 +111,7 @@ def _calls_with_timeout(timeout: float) -> list[Call]:
 
 
 def poll_for_loop(
-    consumer: Consumer | AsyncConsumer, timeout_ms: int, max_records: int, **options: bool
+    consumer: ClientRunner, timeout_ms: int, max_records: int, **options: bool
 ) -> OverridableMethod:
     """Return `poll` for a loop over a consumer.
 
@@ -121,7 +119,7 @@ def poll_for_loop(
     as in `poll(timeout_ms, decode=False, **options)`."""
     by_position = Call((timeout_ms, max_records), {**options})
     by_old_name = Call((), {"limit": max_records, **options})
-    parameters = list(inspect.signature(consumer.poll).parameters.values())
+    parameters = list(inspect.signature(cast("Any", consumer).poll).parameters.values())
     takes_max_records = any(
         parameter.name in ("max_records", "limit") or parameter.kind is parameter.VAR_POSITIONAL
         for parameter in parameters[:2]
