@@ -39,14 +39,14 @@ def free_ports(start: int) -> int:
 @contextlib.contextmanager
 def container(home: Path, brokers: int) -> Iterator[list[str]]:
     """Yield the lines of the log up to the one which says that the cluster is up."""
-    listener = f"PLAINTEXT://127.0.0.1:{free_ports(24000)}"
+    listener = f"PLAINTEXT://127.0.0.1:{free_ports(30400)}"
     environment = os.environ | {
         "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
         "KAFKA_LISTENERS": listener,
         "KAFKA_ADVERTISED_LISTENERS": listener,
         "KCLUSTER_UP_BROKERS": str(brokers),
     }
-    command = [sys.executable, "-c", ENTRY_POINT, str(home / "started"), str(free_ports(26000))]
+    command = [sys.executable, "-c", ENTRY_POINT, str(home / "started"), str(free_ports(30600))]
     with subprocess.Popen(command, env=environment, stderr=subprocess.PIPE, text=True) as process:
         try:
             log = []

@@ -33,7 +33,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     # Ports that other tests reserve at the same time do not matter.
     monkeypatch.setattr(ports, "port_lock_name", lambda port: f"{tmp_path}-{port}")
     # Live tests start clusters on the usual ports meanwhile.
-    monkeypatch.setattr("kcluster.processes.network.broker_ports.FIRST_PORT", 21092)
+    monkeypatch.setattr("kcluster.processes.network.broker_ports.FIRST_PORT", 31092)
     return tmp_path / "home"
 
 
@@ -269,15 +269,15 @@ def test_a_restored_broker_has_its_old_port_beside_the_others() -> None:
     workdir.restore_brokers(saved)
     assert workdir.cluster.brokers == saved
     workdir.remove_broker(2)
-    workdir.assign_broker_ports(2, 21192)  # the cluster was started with --port meanwhile
+    workdir.assign_broker_ports(2, 31192)  # the cluster was started with --port meanwhile
     workdir.remove_broker(1)
     workdir.restore_brokers(saved)
     ports = [broker.port for broker in workdir.cluster.brokers]
-    assert ports == [21191, 21192, 21193]
+    assert ports == [31191, 31192, 31193]
     workdir.remove_broker(2)
-    with another_cluster_keeps(21192):
+    with another_cluster_keeps(31192):
         workdir.restore_brokers(saved)
-    assert [broker.port for broker in workdir.cluster.brokers] == [21191, 21194, 21193]
+    assert [broker.port for broker in workdir.cluster.brokers] == [31191, 31194, 31193]
 
 
 def test_removed_and_restored_brokers_are_stored_at_once() -> None:

@@ -175,7 +175,7 @@ def test_clients_from_other_machines_are_no_reason_to_warn_when_they_authenticat
 @pytest.fixture
 def workdir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Workdir]:
     # Live tests start clusters on the usual ports meanwhile.
-    monkeypatch.setattr("kcluster.processes.network.broker_ports.FIRST_PORT", 23092)
+    monkeypatch.setattr("kcluster.processes.network.broker_ports.FIRST_PORT", 30092)
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path))
     workdir = Workdir.lock_and_load("dev")
     yield workdir

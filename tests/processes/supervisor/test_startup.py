@@ -44,7 +44,7 @@ def test_a_supervisor_does_not_wait_for_a_program_that_reads_nothing() -> None:
 def test_a_port_that_is_taken_while_certificates_are_made_is_not_used(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    first = 22092
+    first = 32092
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path))
     monkeypatch.setattr(ports, "port_lock_name", lambda port: f"{tmp_path}-{port}")
     monkeypatch.setattr(broker_ports, "FIRST_PORT", first)

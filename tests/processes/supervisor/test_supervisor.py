@@ -291,7 +291,7 @@ def test_up_on_a_running_cluster_lists_the_differences(toys: Toys) -> None:
 @pytest.mark.extended
 def test_a_stored_port_that_is_in_use_is_an_error(toys: Toys) -> None:
     # One of the usual ports could go to the cluster of another test as soon as this one stops.
-    first = toys(brokers=1, port=22_192).wait_up()
+    first = toys(brokers=1, port=32_192).wait_up()
     port = first.control().describe().processes[1].port
     first.launch.write(b"stop")
     assert first.launch.wait(20) == 0
