@@ -200,6 +200,7 @@ class Cluster(OldClusterAliases):
             config=config,
             port=port,
             any_port=any_port,
+            rotates_ports=directory is None,
             host=host,
             advertise=advertise,
             containers=containers,

@@ -86,6 +86,8 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
     port: int | None = None
     any_port: bool | None = None
     """By default, any ports are taken unless `port` is given."""
+    rotates_ports: bool = False
+    """Whether the cluster gets ports that no recent cluster has had, unless `port` is given."""
     host: str | None = None
     advertise: str | None = None
     containers: bool | None = None
@@ -320,6 +322,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
             "type": "Up",
             "directory": str(self.data_dir) if self.directory else None,
             "is_any_port": is_any_port,
+            "rotates_ports": self.rotates_ports and self.port is None,
             "options": self.config,
             "is_ephemeral": is_ephemeral,
             "is_fresh": self.fresh is not None,

@@ -208,6 +208,7 @@ def up(
         reader="up",
         warn=output.note,
         any_port=any_port,
+        rotates_ports=attached,
         containers=containers,
         listen=listen,
         restart=restart,

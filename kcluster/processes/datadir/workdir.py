@@ -217,15 +217,22 @@ class Workdir(LockedDirectory):
         port: int | None,
         *,
         is_any_port: bool = False,
+        rotates_ports: bool = False,
         racks: list[str] | None = None,
     ) -> None:
         """Set up `count` brokers: see `BrokerPorts.assign_brokers`."""
         is_copy = self.original is not None
         old_brokers = self.cluster.brokers
         self._broker_ports.assign_brokers(
-            self.cluster, count, port, is_any_port=is_any_port, needs_new_ports=is_copy, racks=racks
+            self.cluster,
+            count,
+            port,
+            is_any_port=is_any_port,
+            needs_new_ports=is_copy,
+            rotates_ports=rotates_ports,
+            racks=racks,
         )
-        if port is None and not is_copy:
+        if port is None and not is_copy and not rotates_ports:
             old_port = old_brokers[0].port if old_brokers else FIRST_PORT
             new_port = self.cluster.brokers[0].port
             if old_port != new_port:

@@ -7,9 +7,8 @@ runs or not.
 from __future__ import annotations
 
 import contextlib
-import math
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from kcluster.basics.wording import pluralize
 from kcluster.errors import InvalidInput, UsageError
@@ -20,14 +19,18 @@ from kcluster.processes.network.listeners import (
     map_listener_ports,
     reset_port_mapping,
 )
+from kcluster.processes.network.port_rotation import (
+    PORT_BLOCK,
+    ROTATING_PORTS,
+    block_size,
+    rotating_blocks,
+)
 from kcluster.processes.network.ports import PortReservations, describe_port_owner, port_problem
 from kcluster.supervisor_client.cluster_file import BrokerEntry, ClusterFile, read_cluster
 from kcluster.supervisor_client.directories import list_clusters
 from kcluster.supervisor_client.option_names import ANY_PORT, start_hint
 
 FIRST_PORT = 19092
-PORT_BLOCK = 10
-"""Clusters start this far apart, so that each has room for more brokers."""
 
 
 class BrokerPorts:
@@ -36,6 +39,8 @@ class BrokerPorts:
 
     def __init__(self) -> None:
         self._reservations = PortReservations()
+        self._rotated_ports: list[int] = []
+        """The ports of all blocks that the rotation has given to this cluster."""
 
     def close(self) -> None:
         self._reservations.close()
@@ -48,6 +53,7 @@ class BrokerPorts:
         *,
         is_any_port: bool = False,
         needs_new_ports: bool = False,
+        rotates_ports: bool = False,
         racks: list[str] | None = None,
     ) -> None:
         """Set up `count` brokers: the existing brokers, then new brokers with the next ids.
@@ -55,7 +61,8 @@ class BrokerPorts:
         Ports count up from `port`. Without `port`, existing ports stay, and a new cluster gets the
         next free block. When a port is in use, all brokers move to a free block with `is_any_port`;
         otherwise the method raises a UsageError. `needs_new_ports` says that the stored ports
-        belong to another cluster, because this cluster is a copy.
+        belong to another cluster, because this cluster is a copy. With `rotates_ports`, the free
+        block is one that no recent cluster has had: see `port_rotation.py`.
 
         Brokers are spread over `racks` in turn. When `racks` is None, they keep their racks."""
         brokers = sorted(cluster.brokers, key=lambda broker: broker.id)
@@ -86,7 +93,10 @@ class BrokerPorts:
             reset_port_mapping(cluster)
             if is_any_port or needs_new_ports:
                 self._move_extra_listeners(cluster, count, others)
-            ports = self._reserve_free_block(cluster, count, others)
+            if rotates_ports:
+                ports = self._reserve_rotating_block(cluster, count, others)
+            else:
+                ports = self._reserve_free_block(cluster, count, others)
             problem = self._reserve_ports(cluster, ids, ports)
         if problem is not None:
             raise problem
@@ -167,13 +177,29 @@ class BrokerPorts:
     def _reserve_free_block(
         self, cluster: ClusterFile, count: int, used_ports: set[int]
     ) -> list[int]:
-        step = PORT_BLOCK * math.ceil(count / PORT_BLOCK)
-        for start in range(FIRST_PORT, 65536 - count + 1, step):
+        for start in range(FIRST_PORT, 65536 - count + 1, block_size(count)):
             block = range(start, start + count)
             if used_ports.isdisjoint(block) and self._try_reserve_all(cluster, block):
                 return list(block)
         what = f"the cluster needs {count} consecutive ports, and no such range is free"
         raise UsageError(what, f"all ports from {FIRST_PORT} on were tried", "kcluster ls")
+
+    def _reserve_rotating_block(
+        self, cluster: ClusterFile, count: int, used_ports: set[int]
+    ) -> list[int]:
+        taken = set(used_ports)
+        for listener in cluster.listeners:
+            taken.update(range(listener.port, listener.port + count))
+        for block in rotating_blocks(count):
+            ports = block[:count]
+            if taken.isdisjoint(ports) and self._try_reserve_all(cluster, ports):
+                self._rotated_ports = list(block)
+                return list(ports)
+        raise UsageError(
+            f"the cluster needs {count} consecutive ports, and no such range is free",
+            f"the ports from {ROTATING_PORTS[0]} to {ROTATING_PORTS[-1]} were tried",
+            start_hint(port=FIRST_PORT),
+        )
 
     def _move_extra_listeners(self, cluster: ClusterFile, count: int, taken: set[int]) -> None:
         """Move each additional listener (`--listen`) to the next `count` consecutive ports that are
@@ -192,12 +218,25 @@ class BrokerPorts:
 
     def _reserve_next_port(self, cluster: ClusterFile, port: int) -> int:
         taken = self.other_clusters_ports(cluster) | _all_broker_ports(cluster)
-        for candidate in range(port + 1, 65536):
+        for candidate in self._ports_after(port):
             ports = listener_ports(cluster, candidate)
-            is_unused = max(ports) < 65536 and taken.isdisjoint(ports)
+            is_unused = min(ports) > 0 and max(ports) < 65536 and taken.isdisjoint(ports)
             if is_unused and self._try_reserve_all(cluster, [candidate]):
                 return candidate
         raise UsageError(f"no free port above {port}", "", ANY_PORT.text)
+
+    def _ports_after(self, port: int) -> Iterator[int]:
+        """Yield the ports that a further broker may get.
+
+        A cluster that has filled its block of the rotation takes another block, because the ports
+        after its own may be those of a recent cluster."""
+        if not self._rotated_ports:
+            yield from range(port + 1, 65536)
+            return
+        yield from (own for own in self._rotated_ports if own > port)
+        for block in rotating_blocks(1):
+            self._rotated_ports += block
+            yield from block
 
     def _try_reserve_all(self, cluster: ClusterFile, ports: Sequence[int]) -> bool:
         """Reserve these ports if all are free. Otherwise reserves none and returns False."""

@@ -251,7 +251,13 @@ def _lock_dir_and_configure(up: c.Up) -> Workdir:
             certificates.ensure_certificate(workdir.security_dir, hosts, addresses)
             certificates.require_usable_certificate(workdir.security_dir)
         count = up.brokers or len(cluster.brokers) or DEFAULT_BROKERS
-        workdir.assign_broker_ports(count, up.port, is_any_port=up.is_any_port, racks=up.racks)
+        workdir.assign_broker_ports(
+            count,
+            up.port,
+            is_any_port=up.is_any_port,
+            rotates_ports=up.rotates_ports,
+            racks=up.racks,
+        )
         if has_registry:
             workdir.bind_registry_port(is_any_port=up.is_any_port)
         else:

@@ -230,7 +230,8 @@ def _make_cluster_spec(plan: TrialPlan, warn: Callable[[str], object]) -> Cluste
     options |= {"topics": [*map(parse_topic_option, options.get("topics", ())), *plan.topics]}
     options |= {"name": f"test-app-{os.getpid()}", "directory": None, "warn": warn}
     options.pop("metrics", None)
-    spec = ClusterSpec(reader="run", **options).with_min_isr_and_defaults(**CONFIG)
+    spec = ClusterSpec(reader="run", rotates_ports=True, **options)
+    spec = spec.with_min_isr_and_defaults(**CONFIG)
     spec.seed_records.update({topic: [] for topic in (*plan.inputs, *plan.lookups)})
     return spec
 

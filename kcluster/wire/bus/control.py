@@ -76,6 +76,8 @@ class Up(msgspec.Struct, frozen=True, tag=True):
     reader: Literal["up", "run", "python"] = "up"
     """The interface that sent the request, which decides how an error message spells options: see
     `supervisor_client/option_names.py`."""
+    rotates_ports: bool = False
+    """Whether a new cluster gets ports that no recent cluster has had."""
 
 
 class Progress(msgspec.Struct, frozen=True, tag=True):
