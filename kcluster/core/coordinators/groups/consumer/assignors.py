@@ -11,7 +11,9 @@ equal and unequal subscriptions) and RangeAssignor.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from bisect import bisect_left, insort
+from collections import defaultdict
+from collections.abc import Collection, Mapping
 from itertools import islice
 from typing import Final
 
@@ -56,6 +58,18 @@ def assign_partitions(
     return _assign_heterogeneous(members, partitions)
 
 
+def subscribers_by_topic(
+    subscriptions: Mapping[str, Collection[TopicId]],
+) -> dict[TopicId, list[str]]:
+    """Return the members that subscribe to each topic, in the order of `subscriptions`. A topic
+    without subscribers is left out."""
+    subscribers: defaultdict[TopicId, list[str]] = defaultdict(list)
+    for member, topics in subscriptions.items():
+        for topic in topics:
+            subscribers[topic].append(member)
+    return dict(subscribers)
+
+
 # --- range --------------------------------------------------------------------------------
 
 
@@ -66,13 +80,13 @@ def _assign_ranges(
     # Static members come first, because their order stays the same when they restart.
     ranks = {id: (spec.instance_id is None, spec.instance_id or id) for id, spec in members.items()}
     order = sorted(members, key=lambda member: ranks[member])
-    for topic, count in partitions.items():
-        subscribers = [id for id in order if topic in members[id].topics]
-        if not subscribers:
-            continue
+    subscriptions = {id: members[id].topics for id in order}
+    for topic, subscribers in subscribers_by_topic(subscriptions).items():
+        count = partitions.get(topic, 0)
         quota, extra = divmod(count, len(subscribers))
         begin = 0
-        for index, id in enumerate(subscribers):
+        # If the topic has fewer partitions than subscribers, the last subscribers get none.
+        for index, id in enumerate(subscribers[:count]):
             end = begin + quota + (index < extra)
             targets[id].update((topic, partition) for partition in range(begin, end))
             begin = end
@@ -122,46 +136,99 @@ def _assign_homogeneous(
 def _assign_heterogeneous(
     members: Mapping[str, MemberSpec], partitions: Mapping[TopicId, int]
 ) -> TargetAssignment:
-    subscribers = {
-        topic: [id for id in sorted(members) if topic in members[id].topics] for topic in partitions
-    }
-    targets: dict[str, set[TopicIdPartition]] = {}
+    """Compute the uniform assignment for members whose subscriptions differ."""
+    subscribers = subscribers_by_topic({id: spec.topics for id, spec in members.items()})
+    retained: dict[str, set[TopicIdPartition]] = {}
     taken_partitions: set[TopicIdPartition] = set()
     for id, spec in sorted(members.items()):
-        targets[id] = _retainable_partitions(spec, partitions) - taken_partitions
-        taken_partitions |= targets[id]
+        retained[id] = _retainable_partitions(spec, partitions) - taken_partitions
+        taken_partitions |= retained[id]
+    placement = _PartitionPlacement(subscribers, retained)
     # Begin with the topics that have the most partitions for each subscriber.
     topics = sorted(
-        (topic for topic, takers in subscribers.items() if takers),
+        (topic for topic in partitions if topic in subscribers),
         key=lambda topic: (-partitions[topic] / len(subscribers[topic]), topic),
     )
     for topic in topics:
         for index in range(partitions[topic]):
             if (topic, index) not in taken_partitions:
-                least_loaded = min(
-                    subscribers[topic], key=lambda member: (len(targets[member]), member)
-                )
-                targets[least_loaded].add((topic, index))
+                placement.assign_partition(topic, index)
     for _ in range(BALANCING_ROUNDS):
-        moved = [_balance_topic(topic, subscribers[topic], targets) for topic in topics]
+        moved = [placement.balance_topic(topic) for topic in topics]
         if not any(moved):
             break
-    return {id: frozenset(parts) for id, parts in targets.items()}
+    return placement.target_assignment()
 
 
-def _balance_topic(
-    topic: TopicId, subscribers: list[str], targets: dict[str, set[TopicIdPartition]]
-) -> bool:
-    """Move partitions of one topic from the member with the most partitions to the one with the
-    fewest, until they are even. Returns whether any was moved."""
-    has_moved = False
-    while givers := [id for id in subscribers if any(part[0] == topic for part in targets[id])]:
-        most_loaded = max(givers, key=lambda member: (len(targets[member]), member))
-        least_loaded = min(subscribers, key=lambda member: (len(targets[member]), member))
-        if len(targets[most_loaded]) - len(targets[least_loaded]) <= 1:
-            break
-        part = max(part for part in targets[most_loaded] if part[0] == topic)
-        targets[most_loaded].discard(part)
-        targets[least_loaded].add(part)
-        has_moved = True
-    return has_moved
+class _PartitionPlacement:
+    """Places partitions on members whose subscriptions differ.
+
+    The load of a member is the number of its partitions, of all topics. The placement keeps the
+    members sorted by load and the partitions by topic, so that the cost of a move does not depend
+    on the number of partitions."""
+
+    def __init__(
+        self,
+        subscribers: Mapping[TopicId, Collection[str]],
+        retained: Mapping[str, Collection[TopicIdPartition]],
+    ) -> None:
+        """`retained` has every member, with the partitions that it begins with."""
+        self._subscribers = {topic: frozenset(ids) for topic, ids in subscribers.items()}
+        self._ranks = {id: (len(parts), id) for id, parts in retained.items()}
+        """The load of each member, and its id, which decides between equal loads."""
+        self._members = sorted(retained, key=self._ranks.__getitem__)
+        """All members, in ascending order of their ranks."""
+        self._owners: dict[TopicId, dict[str, list[int]]] = {topic: {} for topic in subscribers}
+        """The members that have partitions of each topic, with these in ascending order."""
+        for id, parts in retained.items():
+            for topic, index in sorted(parts):
+                self._owners[topic].setdefault(id, []).append(index)
+
+    def assign_partition(self, topic: TopicId, index: int) -> None:
+        """Give a partition without an owner to the subscriber with the lowest load."""
+        self._add_partition(self._least_loaded_subscriber(topic), topic, index)
+
+    def balance_topic(self, topic: TopicId) -> bool:
+        """Move partitions of one topic from the owner with the highest load to the subscriber with
+        the lowest, until their loads differ by at most one. Returns whether any was moved."""
+        has_moved = False
+        while self._owners[topic]:
+            highest_load, owner = max(map(self._ranks.__getitem__, self._owners[topic]))
+            lowest_load, subscriber = self._ranks[self._least_loaded_subscriber(topic)]
+            if highest_load - lowest_load <= 1:
+                break
+            index = self._remove_last_partition(owner, topic)
+            self._add_partition(subscriber, topic, index)
+            has_moved = True
+        return has_moved
+
+    def target_assignment(self) -> TargetAssignment:
+        """Return the partitions of each member, in the order of the members' ids."""
+        targets: dict[str, list[TopicIdPartition]] = {id: [] for id in sorted(self._members)}
+        for topic, owners in self._owners.items():
+            for id, indexes in owners.items():
+                targets[id].extend((topic, index) for index in indexes)
+        return {id: frozenset(parts) for id, parts in targets.items()}
+
+    def _least_loaded_subscriber(self, topic: TopicId) -> str:
+        return next(filter(self._subscribers[topic].__contains__, self._members))
+
+    def _add_partition(self, member: str, topic: TopicId, index: int) -> None:
+        insort(self._owners[topic].setdefault(member, []), index)
+        self._change_load(member, 1)
+
+    def _remove_last_partition(self, member: str, topic: TopicId) -> int:
+        """Take the member's highest partition of the topic from it, and return its number."""
+        owners = self._owners[topic]
+        index = owners[member].pop()
+        if not owners[member]:
+            del owners[member]
+        self._change_load(member, -1)
+        return index
+
+    def _change_load(self, member: str, change: int) -> None:
+        rank_of = self._ranks.__getitem__
+        del self._members[bisect_left(self._members, rank_of(member), key=rank_of)]
+        load, _ = rank_of(member)
+        self._ranks[member] = (load + change, member)
+        insort(self._members, member, key=rank_of)

@@ -8,9 +8,11 @@ when a partition moves, and it may still acknowledge the records that it has.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from itertools import cycle, groupby, islice
 from typing import Final
 
 from kcluster.basics.partitions import TopicId
+from kcluster.core.coordinators.groups.consumer.assignors import subscribers_by_topic
 from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
 
 SIMPLE: Final = "simple"
@@ -21,20 +23,19 @@ def assign_partitions(
 ) -> dict[str, frozenset[TopicIdPartition]]:
     """Compute the partitions of each member of a share group. `subscriptions` has the topics of
     each member by its id."""
-    readers: dict[TopicId, tuple[str, ...]] = {}
+    subscribers = subscribers_by_topic(dict(sorted(subscriptions.items())))
+    # Topics with the same subscribers form one pool of partitions.
     pools: dict[tuple[str, ...], list[TopicIdPartition]] = {}
-    for topic, index in sorted(partitions):
-        if topic not in readers:
-            subscribers = (id for id, topics in subscriptions.items() if topic in topics)
-            readers[topic] = tuple(sorted(subscribers))
-        pools.setdefault(readers[topic], []).append((topic, index))
-    pools.pop((), None)
-    targets: dict[str, set[TopicIdPartition]] = {id: set() for id in subscriptions}
+    for topic, topic_partitions in groupby(sorted(partitions), key=lambda part: part[0]):
+        if topic in subscribers:
+            pools.setdefault(tuple(subscribers[topic]), []).extend(topic_partitions)
+    targets: dict[str, list[TopicIdPartition]] = {id: [] for id in subscriptions}
     for ids, parts in pools.items():
         # The members that have the fewest partitions so far come first, because they may get one
         # partition more.
-        members = sorted(ids, key=lambda member: len(targets[member]))
-        sharing = -(-len(members) // len(parts))
-        for slot in range(len(parts) * sharing):
-            targets[members[slot % len(members)]].add(parts[slot // sharing])
+        member_targets = cycle(sorted((targets[id] for id in ids), key=len))
+        sharing = -(-len(ids) // len(parts))
+        for part in parts:
+            for target in islice(member_targets, sharing):
+                target.append(part)
     return {id: frozenset(parts) for id, parts in targets.items()}

@@ -58,6 +58,16 @@ def test_uniform_lets_a_member_keep_one_partition_more() -> None:
     assert assign_partitions(UNIFORM, again, topics) == previous
 
 
+def test_uniform_moves_the_highest_partitions_when_subscriptions_differ() -> None:
+    previous: TargetAssignment = {"a": frozenset((T, index) for index in range(6))}
+    members = {"c": spec(T), "b": spec(T, U), "a": spec(T, previous=previous, id="a")}
+    assert assign_partitions(UNIFORM, members, {T: 6, U: 1}) == {
+        "a": {(T, 0), (T, 1), (T, 2)},
+        "b": {(T, 4), (U, 0)},
+        "c": {(T, 3), (T, 5)},
+    }
+
+
 def test_range_brings_equal_partitions_together() -> None:
     target = assign_partitions(RANGE, {id: spec(T, U) for id in "ab"}, {T: 3, U: 3})
     assert target["a"] == {(T, 0), (T, 1), (U, 0), (U, 1)}

@@ -1,0 +1,82 @@
+"""The work of an assignor grows about linearly with the size of its group.
+
+The tests count lines of Python, because the time depends on the machine.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+
+import pytest
+
+from kcluster.basics.partitions import TopicId
+from kcluster.core.coordinators.groups.consumer.assignors import (
+    RANGE,
+    UNIFORM,
+    MemberSpec,
+    assign_partitions,
+)
+from kcluster.core.coordinators.groups.share import assignor as share_assignor
+
+
+def lines_run(work: Callable[[], object]) -> int:
+    """Return how many lines of Python the function executes, with its calls and returns."""
+    count = 0
+
+    def trace(*_: object) -> object:
+        nonlocal count
+        count += 1
+        return trace
+
+    before = sys.gettrace()
+    sys.settrace(trace)
+    try:
+        work()
+    finally:
+        sys.settrace(before)
+    return count
+
+
+def topic_ids(count: int) -> list[TopicId]:
+    return [TopicId(number.to_bytes(16)) for number in range(count)]
+
+
+def cost_of_joining(*, members: int, topics: int, partitions_per_topic: int) -> int:
+    """Return the work of the uniform assignor when one member has all partitions, and the others
+    join with one more topic."""
+    extra, *shared = topic_ids(topics + 1)
+    counts = {extra: 1} | dict.fromkeys(shared, partitions_per_topic)
+    had = frozenset((topic, index) for topic in shared for index in range(partitions_per_topic))
+    specs = {"first": MemberSpec(frozenset(shared), None, had)}
+    for number in range(1, members):
+        specs[f"m{number}"] = MemberSpec(frozenset(counts), None, frozenset())
+    return lines_run(lambda: assign_partitions(UNIFORM, specs, counts))
+
+
+def test_uniform_does_not_scan_the_partitions_for_each_move() -> None:
+    small = cost_of_joining(members=2, topics=1, partitions_per_topic=200)
+    large = cost_of_joining(members=2, topics=1, partitions_per_topic=800)
+    assert large < 5 * small
+
+
+def test_uniform_does_not_scan_the_partitions_for_each_topic() -> None:
+    small = cost_of_joining(members=4, topics=100, partitions_per_topic=2)
+    large = cost_of_joining(members=4, topics=400, partitions_per_topic=2)
+    assert large < 5 * small
+
+
+@pytest.mark.parametrize("assignor", [RANGE, share_assignor.SIMPLE])
+def test_members_cost_nothing_for_topics_that_they_do_not_subscribe_to(assignor: str) -> None:
+    topics = topic_ids(400)
+
+    def cost(members: int) -> int:
+        """Return the work for members that divide the topics among themselves."""
+        subscriptions = {f"m{n}": frozenset(topics[n::members]) for n in range(members)}
+        if assignor == share_assignor.SIMPLE:
+            partitions = [(topic, 0) for topic in topics]
+            return lines_run(lambda: share_assignor.assign_partitions(subscriptions, partitions))
+        specs = {id: MemberSpec(ids, None, frozenset()) for id, ids in subscriptions.items()}
+        return lines_run(lambda: assign_partitions(assignor, specs, dict.fromkeys(topics, 1)))
+
+    assert cost(members=40) < 1.2 * cost(members=4)
