@@ -18,6 +18,7 @@ from kcluster.core.coordinators.groups.consumer.assignors import (
     assign_partitions,
 )
 from kcluster.core.coordinators.groups.share import assignor as share_assignor
+from kcluster.core.coordinators.groups.streams.assignor import assign_tasks
 
 
 def lines_run(work: Callable[[], object]) -> int:
@@ -80,3 +81,24 @@ def test_members_cost_nothing_for_topics_that_they_do_not_subscribe_to(assignor:
         return lines_run(lambda: assign_partitions(assignor, specs, dict.fromkeys(topics, 1)))
 
     assert cost(members=40) < 1.2 * cost(members=4)
+
+
+def test_sticky_does_not_check_each_holder_for_each_copy_of_a_task() -> None:
+    processes = {f"m{n}": f"p{n}" for n in range(60)}
+    on_disk = {("0", partition): 1 for partition in range(120)}
+
+    def cost(standby_replicas: int) -> int:
+        """Return the work when each member has the state of each task on its disk."""
+        return lines_run(
+            lambda: assign_tasks(
+                processes=processes,
+                previous={},
+                tasks={"0": len(on_disk)},
+                stateful={"0"},
+                standby_replicas=standby_replicas,
+                offsets=dict.fromkeys(processes, on_disk),
+            )
+        )
+
+    further_copies = 2 * len(on_disk)
+    assert cost(standby_replicas=2) - cost(standby_replicas=0) < further_copies * len(processes)

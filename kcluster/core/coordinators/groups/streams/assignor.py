@@ -7,6 +7,7 @@ members share one state directory. Based on KIP-1071 and Kafka's StickyTaskAssig
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from heapq import heappop, heappush, heapreplace
 from typing import Final
@@ -45,17 +46,10 @@ def assign_tasks(
     if not processes:
         return {}
     owners: Holders = {}
-    ranked = []
     for member in sorted(processes):
-        previous_tasks = previous.get(member, MemberTasks())
-        on_disk = offsets.get(member, {})
-        for task in previous_tasks.active:
+        for task in previous.get(member, MemberTasks()).active:
             owners[task] = [member]
-        for task in previous_tasks.standby.union(on_disk):
-            ranked.append((task not in previous_tasks.standby, -on_disk.get(task, 0), member, task))
-    others: Holders = {}
-    for *_, member, task in sorted(ranked):
-        others.setdefault(task, []).append(member)
+    others = _rank_holders(sorted(processes), previous, offsets)
     all_tasks = [(id, partition) for id in sorted(tasks) for partition in range(tasks[id])]
     placement = TaskPlacement(processes)
     active = placement.place_tasks(all_tasks, 1, (owners, others))
@@ -63,6 +57,30 @@ def assign_tasks(
     with_state = [(id, partition) for id, partition in all_tasks if id in stateful]
     standby = placement.place_tasks(with_state, replicas, (owners, others))
     return {id: MemberTasks(frozenset(active[id]), frozenset(standby[id])) for id in processes}
+
+
+def _rank_holders(
+    members: Sequence[str],
+    previous: Mapping[str, MemberTasks],
+    offsets: Mapping[str, Mapping[Task, int]],
+) -> Holders:
+    """Return the members that had each task as a standby, and then those that only have its state
+    on disk. Members with equal offsets keep the order of `members`."""
+    standby_offsets: defaultdict[Task, dict[str, int]] = defaultdict(dict)
+    other_offsets: defaultdict[Task, dict[str, int]] = defaultdict(dict)
+    for member in members:
+        standby = previous.get(member, MemberTasks()).standby
+        on_disk = offsets.get(member, {})
+        for task in standby:
+            standby_offsets[task][member] = on_disk.get(task, 0)
+        for task, offset in on_disk.items():
+            if task not in standby:
+                other_offsets[task][member] = offset
+    holders: Holders = {}
+    for task, by_member in (*standby_offsets.items(), *other_offsets.items()):
+        newest_first = sorted(by_member, key=by_member.__getitem__, reverse=True)
+        holders.setdefault(task, []).extend(newest_first)
+    return holders
 
 
 class TaskPlacement:
@@ -104,17 +122,14 @@ class TaskPlacement:
 
         Returns whether any holder had room."""
         max_tasks = self._share + (self._spare > 0)
-        able = [
-            member
-            for member in holders
-            if self._loads[member] < max_tasks
-            and (self._processes[member], task) not in self._taken
-        ]
-        if able:
-            member = min(able, key=self._loads.__getitem__)
-            self._spare -= self._loads[member] == self._share
-            self._assign_task(task, member)
-        return bool(able)
+        for member in sorted(holders, key=self._loads.__getitem__):
+            if self._loads[member] >= max_tasks:
+                break
+            if (self._processes[member], task) not in self._taken:
+                self._spare -= self._loads[member] == self._share
+                self._assign_task(task, member)
+                return True
+        return False
 
     def _spread_tasks(self, tasks: Sequence[Task]) -> None:
         """Give each task to the member with the fewest tasks whose process lacks it. Among equals,
