@@ -43,8 +43,6 @@ def run(pytester: pytest.Pytester, live_home: object, monkeypatch: pytest.Monkey
 
 def test_the_fixtures_give_clusters_that_can_be_broken(run: Run) -> None:
     result = run("passing", "-o", "kcluster_config=log.retention.hours=5", forks=False)
-    # The number of warnings is not checked: clients of tests that run beside this one may connect,
-    # because they still try the ports of a cluster that has ended.
     result.assert_outcomes(passed=12)
     result.stdout.fnmatch_lines(
         [
@@ -115,6 +113,13 @@ def test_each_worker_has_a_cluster(run: Run, pytester: pytest.Pytester) -> None:
     used = [file.read_text("utf-8").split() for file in pytester.path.glob("python-*")]
     assert sorted(worker for worker, _ in used) == ["gw0", "gw1"]
     assert len({port for _, port in used}) == 2
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1200)
+def test_no_test_gets_a_record_of_a_producer_that_another_has_leaked(run: Run) -> None:
+    result = run("leaking", "-p", "xdist", "-n", "2", "-o", "kcluster_brokers=1")
+    result.assert_outcomes(passed=200)
 
 
 @pytest.mark.extended
