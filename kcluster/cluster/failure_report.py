@@ -16,11 +16,12 @@ from kcluster.errors import KclusterError
 from kcluster.observe.readers import describe_readers
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.supervisor_client.entries import own_entries
+from kcluster.wire.bus.events import ClusterEvent
 
 EVENTS_MAX: Final = 30
 """The maximum number of events in a report.
 
-Kills and faults are kept first, then the newest of the other events."""
+Kills, faults and stalls are kept first, then the newest of the other events."""
 
 PARTITIONS_MAX: Final = 30
 """The maximum number of partitions in a report."""
@@ -44,8 +45,7 @@ def report_lines(cluster: Cluster, since_ns: int, log_copy_dir: Path | None) -> 
         if not (event.type == "isr" and event.topic.startswith("__"))
     ]
     since_ns = since_ns or min((event.monotonic_ns for event in events), default=0)
-    # Kills and faults explain the other events, so they are the last to be left out.
-    kept = sorted(events, key=lambda event: event.type == "chaos")[-EVENTS_MAX:]
+    kept = sorted(events, key=_explains_other_events)[-EVENTS_MAX:]
     shown = f", {EVENTS_MAX} of {len(events)}" if len(events) > EVENTS_MAX else ""
     lines += ["", f"events since the start of the test{shown}:" if events else "no events"]
     for event in sorted(kept, key=lambda event: event.seq):
@@ -56,6 +56,10 @@ def report_lines(cluster: Cluster, since_ns: int, log_copy_dir: Path | None) -> 
         for log in own_entries(logs, Entry.PROCESS_LOG):
             shutil.copy(log, log_copy_dir)
     return [*lines, "", f"log files of the processes: {log_copy_dir or logs}"]
+
+
+def _explains_other_events(event: ClusterEvent) -> bool:
+    return event.type == "chaos" or event.event == "BrokerStalled"
 
 
 def _skipped_lines(cluster: Cluster, since_ns: int) -> Iterator[str]:

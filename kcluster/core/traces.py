@@ -11,6 +11,8 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.wording import duration_text
+
 
 class ControllerCause:
     """Why the coordinator fenced a broker, elected a leader or changed an ISR.
@@ -341,6 +343,20 @@ class RequestRefused(Trace, frozen=True):
     """Empty if the broker knows no more than the error."""
 
 
+class BrokerStalled(Trace, frozen=True):
+    """A broker has served nobody for a second or more, which ended at the time of this event."""
+
+    broker_id: int
+    duration_ms: int
+    is_disk: bool
+    """Whether the broker waited for its disk. Otherwise its process did not run."""
+
+    @property
+    def description(self) -> str:
+        duration = duration_text(self.duration_ms)
+        return f"waited {duration} for its disk" if self.is_disk else f"did not run for {duration}"
+
+
 class Warned(Trace, frozen=True):
     """A warning for the user that has no trace class of its own."""
 
@@ -637,6 +653,7 @@ AnyTrace = (
     | LogOffline
     | TopicCreated
     | TopicDeleted
+    | BrokerStalled
     | Warned
     | GroupsLoaded
     | GroupRebalancing

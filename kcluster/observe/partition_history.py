@@ -170,6 +170,8 @@ def explain_partitions(
         if event.type == "election":
             for partition in builders_for_event(event):
                 partition.preload_election(event)
+        elif event.event == t.BrokerStalled.__name__:
+            processes.preload_stall(event)
     for event in ordered:
         if not event.topic:
             processes.apply(event)

@@ -15,6 +15,7 @@ from kcluster.basics.wording import duration_text
 from kcluster.core.traces import (
     BrokerFenced,
     BrokerRegistered,
+    BrokerStalled,
     BrokerUnfenced,
     ControllerCause,
     Trace,
@@ -58,9 +59,15 @@ class ProcessHistories:
         self._format_time = format_clock
         self._last: dict[tuple[int, type], ClusterEvent] = {}
         """By the id of a process and the class of a trace."""
+        self._stalls: dict[int, list[ClusterEvent]] = {}
         self.faults = FaultHistory(format_clock)
         self.first_fenced: dict[TurnKey, int] = {}
         """The first broker that the controller has fenced in each of its decisions."""
+
+    def preload_stall(self, event: ClusterEvent) -> None:
+        """Remember a stall before the events are applied in order. A broker reports it at its end,
+        which comes after the changes that it has caused."""
+        self._stalls.setdefault(event.broker, []).append(event)
 
     def apply(self, event: ClusterEvent) -> None:
         """Record the next event about a process or a fault. Events about topics are not passed
@@ -191,9 +198,17 @@ class ProcessHistories:
         if died is not None and convert_event(died, Died).is_silent:
             elapsed = format_elapsed(died, until)
             return [f"its process had exited {elapsed} earlier", self.exit_cause(id)]
-        pause = self.describe_pause(id, until, within_ms)
+        pause = self.describe_pause(id, until, within_ms) or self._describe_stall(id, until)
         faults = self.faults.describe_delaying_faults(id, other, until, within_ms)
         return ["; ".join(filter(None, (pause, faults)))] if pause or faults else []
+
+    def _describe_stall(self, id: int, during: ClusterEvent) -> str:
+        """Describe the stall in which the broker was at the event `during`, if there was one."""
+        for event in self._stalls.get(id, ()):
+            stall = convert_event(event, BrokerStalled)
+            if 0 <= elapsed_ms(during, event) <= stall.duration_ms:
+                return f"it {stall.description}"
+        return ""
 
     def describe_pause(self, id: int, until: ClusterEvent, within_ms: int) -> str:
         """Describes the last pause of the process, if it lasted into the `within_ms` before

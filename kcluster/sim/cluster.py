@@ -260,6 +260,11 @@ class SimCluster:
         self.processes[id].pause()
         self.broadcast_process_states()
 
+    def wait_for_disk(self, id: int) -> None:
+        """Let a broker wait for its disk until `resume`."""
+        self.log_fault(f"broker {id} waits for its disk")
+        self.processes[id].wait_for_disk()
+
     def resume(self, id: int) -> None:
         self.log_line(f"resume {process_label(id)}")
         self.processes[id].resume()

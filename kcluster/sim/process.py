@@ -36,7 +36,7 @@ from kcluster.sim.disk import SimDisk
 from kcluster.sim.network import EncodedMessage
 from kcluster.sim.scheduler import MS, Scheduler, fast_randint
 from kcluster.sim.world import WALL_START_MS, KilledInTurn, SimWorld
-from kcluster.wire.bus.servers import ProcessStateName
+from kcluster.wire.bus.servers import ProcessStateName, StillRunning
 
 WAKE_UP_US = (10, 200)
 """The time from the first arrival to the turn that handles it."""
@@ -105,6 +105,8 @@ class SimProcess:
     """The requests that arrived since the last pause longer than a session."""
     paused_us: int = 0
     """When the last pause began."""
+    _waits: int = 0
+    """This number changes whenever a wait for the disk begins or ends."""
     _started_us: int = 0
     _turn: Turn = field(default_factory=Turn)
     _is_armed: bool = False
@@ -207,9 +209,32 @@ class SimProcess:
             self.state = PAUSED
             self.paused_us = self.scheduler.now_us
 
+    def wait_for_disk(self) -> None:
+        """Stop the event loop of a broker until `resume`, as a disk does that stands still. Unlike
+        in a pause, the thread for heartbeats goes on."""
+        if self.state != RUNNING:
+            return
+        self.pause()
+        self._waits += 1
+        wait = self._waits
+        incarnation = self.incarnation
+        broker = self.broker
+
+        def send_while_waiting() -> None:
+            if (self.state, self.incarnation, self._waits) != (PAUSED, incarnation, wait):
+                return
+            assert self.world is not None
+            source = self.id, incarnation
+            target = COORDINATOR, self.world.known_incarnations.get(COORDINATOR, 0)
+            self.world.network.send(source, target, StillRunning(broker.epoch), ())
+            self.scheduler.call_later(broker.channel.heartbeat_ms * MS, send_while_waiting)
+
+        self.scheduler.call_later(broker.channel.heartbeat_ms * MS, send_while_waiting)
+
     def resume(self) -> None:
         if self.state != PAUSED:
             return
+        self._waits += 1
         self.state = RUNNING
         gap_ms = (self.scheduler.now_us - self.paused_us) // MS
         if gap_ms > self.session_timeout_ms:

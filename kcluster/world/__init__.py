@@ -4,6 +4,8 @@ turn_driver              passes events to a state machine: begin here
 world                    carries out its turns, with the modules below
 epoll_loop               the event loop
 slow_work                does work in a thread that would hold up the loop
+heartbeat_thread         keeps the session of a broker alive while its loop waits
+stall_causes             leaves an event that says why the loop has stalled
 disk                     the files. synced_sizes knows what a power failure would lose
 bus                      the ZeroMQ sockets between the processes of a cluster
 bus_admission            refuses connections to them when the descriptors run out

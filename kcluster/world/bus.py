@@ -29,6 +29,8 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import threading
+import time
 from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
@@ -50,9 +52,11 @@ from kcluster.wire.bus.servers import (
     REQUIRED_SENDER,
     Announce,
     Envelope,
+    Heartbeat,
     KafkaRequest,
     KafkaResponse,
     ProcessState,
+    StillRunning,
     encode,
     join_frames,
     split_frame,
@@ -139,6 +143,12 @@ class _Peer(msgspec.Struct):
     """None while the process is known not to run."""
 
 
+class SentHeartbeat(msgspec.Struct, frozen=True):
+    broker_epoch: int
+    sent_s: float
+    """The monotonic time."""
+
+
 class Bus:
     """The ZeroMQ sockets of one process."""
 
@@ -164,6 +174,11 @@ class Bus:
         """Called when the supervisor sends other faults for this process."""
         self._faults: BusFaults | None = None
         """The faults that affect messages; None while there are none."""
+        self.last_heartbeat: SentHeartbeat | None = None
+        self._loses_heartbeats = False
+        """Whether a fault drops messages to the coordinator."""
+        self._peers_lock = threading.RLock()
+        """Held while a socket to a peer is used or closed, because of `send_from_thread`."""
         self._loop = loop
         self._post: Callable[[Event], None] | None = None
         self._is_armed = False
@@ -210,8 +225,9 @@ class Bus:
             self._post = None
             # Destroy the context before the references to its sockets are dropped: a socket that is
             # garbage collected closes without sending its queued messages.
-            self._context.destroy(linger=linger_ms)
-            self._peers.clear()
+            with self._peers_lock:
+                self._context.destroy(linger=linger_ms)
+                self._peers.clear()
 
     def rebind_if_socket_deleted(self) -> None:
         """Bind the endpoint again if its file was deleted.
@@ -263,8 +279,9 @@ class Bus:
 
     def _disconnect_peer(self, peer: _Peer) -> None:
         if peer.dealer is not None:
-            peer.dealer.close(linger=0)
-            peer.dealer = None
+            with self._peers_lock:
+                peer.dealer.close(linger=0)
+                peer.dealer = None
 
     def _set_socket_options(self, socket: zmq.Socket[bytes]) -> None:
         socket.setsockopt(zmq.LINGER, 0)
@@ -276,6 +293,21 @@ class Bus:
     # --- out ------------------------------------------------------------------------------
 
     def send(self, sends: Sequence[OutgoingMessage]) -> None:
+        with self._peers_lock:
+            self._send_messages(sends)
+
+    def send_from_thread(self, message: StillRunning) -> None:
+        """Send a message to the coordinator. Any thread may call this, so the faults that need the
+        event loop do not apply: the message is never delayed."""
+        with self._peers_lock:
+            peer = self._peers.get(COORDINATOR)
+            if peer is not None and peer.dealer is not None and not self._loses_heartbeats:
+                envelope = Envelope(
+                    self.id, self.incarnation, COORDINATOR, peer.incarnation, message
+                )
+                self._send_frames(peer.dealer, None, encode(envelope), (), {})
+
+    def _send_messages(self, sends: Sequence[OutgoingMessage]) -> None:
         shared: dict[int, zmq.Frame] = {}
         """Large payload frames by their `id`. Several peers get the same frame without a copy."""
         faults = self._faults
@@ -289,6 +321,8 @@ class Bus:
                 if self._post is not None:
                     self._post(MessageReceived(target, self.incarnation, message, payload))
                 continue
+            if type(message) is Heartbeat:
+                self.last_heartbeat = SentHeartbeat(message.broker_epoch, time.monotonic())
             peer = self._peers.get(target)
             if peer is not None and peer.dealer is not None:
                 socket = peer.dealer
@@ -354,6 +388,9 @@ class Bus:
             from kcluster.world.bus_faults import BusFaults  # noqa: PLC0415 - rarely needed
 
             self._faults = BusFaults(self.id, self._loop, self._send_delayed, self._receive_delayed)
+        self._loses_heartbeats = any(
+            link.drops_messages and link.affects(self.id, COORDINATOR) for link in links
+        )
         self._faults.set(links, clients)
         if not links and not clients:
             self._faults = None
@@ -361,7 +398,8 @@ class Bus:
     def _send_delayed(self, message: Outgoing) -> None:
         """Send a message that a fault has held back, unless its receiver has exited."""
         if not message[0].closed:
-            self._send_frames(*message, {})
+            with self._peers_lock:
+                self._send_frames(*message, {})
             self.poll_missed_messages()
 
     def _receive_delayed(self, request: MessageReceived) -> None:

@@ -69,13 +69,15 @@ class TurnDriver:
         *,
         stall_limit_ms: int = 0,
         on_bug: Callable[[BaseException], None] = exit_on_bug,
+        before_turn: Callable[[float], None] | None = None,
         after_turn: Callable[[], None] | None = None,
     ) -> None:
         """Set up the driver for the state machine `core`.
 
         If the process stands still for longer than `stall_limit_ms`, it posts `ProcessStalled`; 0
-        disables this. `after_turn` is called after every batch of events, for a process that waits
-        until its state machine is done."""
+        disables this. `before_turn` is called with the loop's time before every batch of events.
+        `after_turn` is called after it, for a process that waits until its state machine is
+        done."""
         self._core = core
         self._world = world
         self._loop = loop
@@ -85,6 +87,7 @@ class TurnDriver:
         self._stood_still_s = stall_limit_ms / 1000
         self._alive_at = loop.time()
         self._on_bug = on_bug
+        self._before_turn = before_turn
         self._after_turn = after_turn
         self._tick_handle: Cancellable | None = None
 
@@ -137,6 +140,8 @@ class TurnDriver:
         self._events = []
         self._is_armed = False
         try:
+            if self._before_turn is not None:
+                self._before_turn(now)
             # Large numbers of events are handled in several turns, without reading the sockets in
             # between. So the replies of one turn are sent, or count towards the limit of queued
             # replies, before the next turn makes more.

@@ -50,6 +50,8 @@ class RealWorld:
         self.on_traces: Callable[[int, Sequence[Any]], None] = lambda wall_ms, traces: None
         """Called with the wall clock in ms and the traces of each turn."""
         self.timers = TimerHeap(loop)
+        self.disk_s = 0.0
+        """The time that reads and writes of files have taken, since a caller last set this to 0."""
 
     def start(self, post: Callable[[Event], None]) -> None:
         self.timers.post = post
@@ -71,7 +73,10 @@ class RealWorld:
         return time.monotonic_ns() // 1_000_000, time.time_ns() // 1_000_000
 
     def read(self, path: str, position: int, size: int) -> bytes:
-        return self.disk.read(path, position, size)
+        begun_s = time.monotonic()
+        data = self.disk.read(path, position, size)
+        self.disk_s += time.monotonic() - begun_s
+        return data
 
     def size(self, path: str) -> int:
         return self.disk.size(path)
@@ -83,7 +88,10 @@ class RealWorld:
         return self.disk.volume()
 
     def perform(self, operation: DiskOperation) -> int:
-        return self.disk.perform(operation)
+        begun_s = time.monotonic()
+        errno = self.disk.perform(operation)
+        self.disk_s += time.monotonic() - begun_s
+        return errno
 
     def send(self, sends: Sequence[OutgoingMessage]) -> None:
         if self.bus is not None:
@@ -99,7 +107,9 @@ class RealWorld:
     def trace(self, traces: Sequence[Any]) -> None:
         wall_ms = time.time_ns() // 1_000_000
         if self.log is not None:
+            begun_s = time.monotonic()
             self.log.write(wall_ms, traces)
+            self.disk_s += time.monotonic() - begun_s
         self.on_traces(wall_ms, traces)
 
     def release_buffers(self) -> None:

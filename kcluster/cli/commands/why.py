@@ -36,6 +36,8 @@ if TYPE_CHECKING:
 
 app = typer.Typer()
 
+STALLS_MAX = 5
+
 
 REQUEST_MS = 2_000
 """How long to wait for a leader, a transaction coordinator or a group coordinator."""
@@ -63,6 +65,7 @@ def why(
     For a partition, it prints each change of leader, ISR and epoch, with its cause.
     If the cluster runs, it adds what is wrong now and the way back, and a transaction that holds
     back consumers with read_committed.
+    It also names the last times at which a broker waited for its disk, or did not run.
     For a topic, it does so for each partition; JSON has them in the list `partitions`.
     For one partition, it also prints what the leader has sent to each follower and heard from it.
     A follower that has all records may be silent.
@@ -110,6 +113,7 @@ def why(
                 output.print_line("")
             _print_history(history, since_ms)
             _print_unaccepted_records(returned[history.tp])
+        _print_stalls(events, since_ms)
         if lock_holder_pid(directory) is None:
             return
         led = _explain_present_state(partitions, cluster)
@@ -127,6 +131,15 @@ def why(
     ]
     whole = {"topic": partition, "partitions": parts}
     display(output_format, print_text, **(whole if partitions[0].topic == partition else parts[0]))
+
+
+def _print_stalls(events: Sequence[ClusterEvent], since_ms: int) -> None:
+    """Print the last stalls of brokers. They delay clients although they change no partition."""
+    stalls = [e for e in events if e.event == "BrokerStalled" and e.at_ms >= since_ms]
+    for event in stalls[-STALLS_MAX:]:
+        output.print_line(
+            f"stall until {format_local_time(event.at_ms)}: {event.subject} {event.text}"
+        )
 
 
 def _partitions_named(

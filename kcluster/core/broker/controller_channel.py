@@ -76,6 +76,11 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
     _failed: set[tuple[bytes, int]] = set()
     """Offline partitions for which this broker is still the leader or a member of the ISR."""
 
+    @property
+    def heartbeat_ms(self) -> int:
+        """The time between two heartbeats."""
+        return self._heartbeat_ms
+
     def __post_init__(self) -> None:
         self._request = self._state.first_number
 

@@ -261,6 +261,12 @@ class BrokerSessions:
             self.partitions.elect_missing_leaders(decision)
         self.partitions.end_overdue_waits(decision)
 
+    def extend_session(self, session: BrokerSession, now_ms: int) -> None:
+        """Give a full session to a broker whose event loop waits. After its session has expired,
+        only a heartbeat starts another."""
+        if not session.is_silent:
+            session.deadline_ms = now_ms + self.session_timeout_ms
+
     def last_outage_ms(self, broker_id: int) -> int:
         """Return how long the broker was down before it was last unfenced. Time before the start of
         this controller does not count."""

@@ -237,6 +237,10 @@ class ControllerCore:
                 self._handle_register(event, message, turn)
             case bus.Heartbeat():
                 self._handle_heartbeat(event, message, turn)
+            case bus.StillRunning(broker_epoch):
+                session = self.brokers.find_session(event.source, event.source_epoch, broker_epoch)
+                if session is not None:
+                    self.brokers.extend_session(session, turn.now_ms)
             case bus.AlterPartition():
                 self._alter_partition(event, message, turn)
             case bus.AllocateProducerIds():

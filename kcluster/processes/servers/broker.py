@@ -19,7 +19,9 @@ from kcluster.processes.servers.shutdown_marker import clear_lossy_mark, detect_
 from kcluster.wire.bus.servers import Recovering
 from kcluster.world import platform
 from kcluster.world.descriptors import divide_descriptors
+from kcluster.world.heartbeat_thread import HeartbeatThread
 from kcluster.world.resource_shortages import find_shortages
+from kcluster.world.stall_causes import StallReporter
 from kcluster.world.tcp.kafka_server import KafkaServer
 
 REGISTRATION_POLL_S = 0.1
@@ -102,7 +104,14 @@ def run(arguments: ServerArguments) -> int:
             core.start(turn)
 
     session_ms = settings.int("broker.session.timeout.ms")
-    return runtime.run(core, begin=start_and_recover_logs, stall_limit_ms=session_ms)
+    heartbeats = HeartbeatThread(runtime.bus, core.channel.heartbeat_ms)
+    heartbeats.start()
+    return runtime.run(
+        core,
+        begin=start_and_recover_logs,
+        stall_limit_ms=session_ms,
+        before_turn=StallReporter(arguments.id, world, heartbeats).before_turn,
+    )
 
 
 def _use_tls(server: KafkaServer, arguments: ServerArguments, settings: Settings) -> None:

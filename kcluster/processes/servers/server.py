@@ -173,7 +173,11 @@ class ServerRuntime:
         self.log.write(self.world.clock()[1], [text])
 
     def run(
-        self, core: StoppableStateMachine, begin: Callable[[Turn], None] | None, stall_limit_ms: int
+        self,
+        core: StoppableStateMachine,
+        begin: Callable[[Turn], None] | None,
+        stall_limit_ms: int,
+        before_turn: Callable[[float], None] | None = None,
     ) -> int:
         """Run the server's state machine until it has stopped, close the files and sockets, and
         return the exit code. An unexpected error in the state machine exits the process at once."""
@@ -190,6 +194,7 @@ class ServerRuntime:
             self.loop,
             stall_limit_ms=stall_limit_ms,
             on_bug=self._exit_on_fatal_error,
+            before_turn=before_turn,
             after_turn=end_loop_if_stopped,
         )
         self._driver = driver

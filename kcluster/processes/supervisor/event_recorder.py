@@ -231,6 +231,8 @@ def describe_trace(trace: t.Trace) -> tuple[str, str] | None:
                 else ""
             )
             return "broker", f"fenced: {CAUSES.get(cause, cause)}{silence}"
+        case t.BrokerStalled():
+            return "broker", trace.description
         case t.BrokerUnfenced():
             return "broker", "unfenced: it serves clients, and may lead partitions"
         case t.BrokerRegistered(_, epoch, restart):

@@ -248,6 +248,13 @@ class Heartbeat(msgspec.Struct, frozen=True, tag=True):
     wants_shutdown: bool = False
 
 
+class StillRunning(msgspec.Struct, frozen=True, tag=True):
+    """Broker to controller, in place of a heartbeat while the broker's event loop waits. It only
+    extends a session that has not expired, and gets no response."""
+
+    broker_epoch: int
+
+
 class HeartbeatReply(msgspec.Struct, frozen=True, tag=True):
     broker_epoch: int
     nonce: int
@@ -541,6 +548,7 @@ Message = (
     | RegisterRefused
     | MetadataDelta
     | Heartbeat
+    | StillRunning
     | HeartbeatReply
     | AlterPartition
     | PartitionAltered
