@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+
 import psutil
 import pytest
 
@@ -16,8 +18,14 @@ pytestmark = [pytest.mark.live, pytest.mark.extended, pytest.mark.timeout(120)]
 @pytest.fixture
 def cluster(live_home):
     with Cluster(3) as started:
-        started.topic("orders", num_partitions=1).send("first")
         yield started
+
+
+@pytest.fixture
+def orders(cluster):
+    topic = cluster.topic("orders", num_partitions=1)
+    topic.send("first")
+    return topic
 
 
 def leader_of(cluster):
@@ -28,27 +36,31 @@ def why(cluster):
     return kcluster("why", "orders-0", "-c", cluster.name).stdout
 
 
-def test_a_write_waits_for_a_slow_disk_and_no_leader_moves(cluster):
+def test_a_write_waits_for_a_slow_disk_and_no_leader_moves(cluster, orders):
     leader = leader_of(cluster)
-    cluster.fault.disk(leader, slow=5, topic="orders", duration=4)
-    cluster.topic("orders").send("second")
+    cluster.fault.disk(leader, slow=5, topic="orders")
+    orders.send("second")
+    cluster.heal()
     wait_until(lambda: "for its disk" in why(cluster), "the stall in why")
     assert [event.text for event in cluster.events() if event.event == "BrokerFenced"] == []
     assert leader_of(cluster) == leader
     assert any("for its disk" in line for line in report_lines(cluster, 0, None))
 
 
-def test_a_cut_link_is_detected_while_the_broker_waits_for_its_disk(cluster):
+def test_a_cut_link_is_detected_while_the_broker_waits_for_its_disk(cluster, orders):
     leader = leader_of(cluster)
-    cluster.fault.disk(leader, slow=10, topic="orders", duration=8)
-    cluster.fault.link(leader, "coordinator")
-    cluster.topic("orders").send("second")
-    assert leader_of(cluster) != leader
-    [fenced] = [event for event in cluster.events() if event.event == "BrokerFenced"]
-    assert not [e for e in cluster.events() if "for its disk" in e.text and e.seq < fenced.seq]
+    with contextlib.closing(cluster.producer()) as producer:
+        producer.send("orders", "second")
+        producer.flush()
+        cluster.fault.disk(leader, slow=10, topic="orders", duration=8)
+        cluster.fault.link(leader, "coordinator")
+        producer.send("orders", "third")
+        producer.flush(0.1)
+        wait_until(lambda: leader_of(cluster) != leader, "the election")
+    assert not [event for event in cluster.events() if "for its disk" in event.text], "too late"
 
 
-def test_a_fencing_names_the_stall_that_no_command_has_caused(cluster):
+def test_a_fencing_names_the_stall_that_no_command_has_caused(cluster, orders):
     leader = leader_of(cluster)
     [process] = [psutil.Process(b.pid) for b in cluster.status().brokers if b.id == leader]
     process.suspend()
