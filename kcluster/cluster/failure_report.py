@@ -12,6 +12,7 @@ from kcluster.basics.addresses import format_address
 from kcluster.basics.entry_names import Entry
 from kcluster.basics.wording import join_truncated, pluralize
 from kcluster.cluster.cluster import Cluster
+from kcluster.core.traces import BrokerStalled
 from kcluster.errors import KclusterError
 from kcluster.observe.readers import describe_readers
 from kcluster.observe.snapshot import ClusterSnapshot
@@ -59,7 +60,7 @@ def report_lines(cluster: Cluster, since_ns: int, log_copy_dir: Path | None) -> 
 
 
 def _explains_other_events(event: ClusterEvent) -> bool:
-    return event.type == "chaos" or event.event == "BrokerStalled"
+    return event.type == "chaos" or event.event == BrokerStalled.__name__
 
 
 def _skipped_lines(cluster: Cluster, since_ns: int) -> Iterator[str]:

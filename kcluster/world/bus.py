@@ -144,9 +144,11 @@ class _Peer(msgspec.Struct):
 
 
 class SentHeartbeat(msgspec.Struct, frozen=True):
+    """A heartbeat that the event loop has sent. `HeartbeatThread` acts when the next is overdue."""
+
     broker_epoch: int
     sent_s: float
-    """The monotonic time."""
+    """When it was sent, by the monotonic clock."""
 
 
 class Bus:

@@ -18,6 +18,8 @@ time, so the duration in an event can be half a second too long."""
 
 
 class StallReporter:
+    """Measures the time from each turn of a broker to the next, and reports the long ones."""
+
     def __init__(self, broker_id: int, world: RealWorld, heartbeats: HeartbeatThread) -> None:
         self._broker_id = broker_id
         self._world = world

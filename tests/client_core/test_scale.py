@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import sys
 import tracemalloc
-from collections.abc import Callable
 from random import Random
 
 import pytest
@@ -19,6 +17,7 @@ from kcluster.wire.records.compression import Compression
 from tests.support.client_core.consuming import consumer, filled, read
 from tests.support.client_core.fake_cluster import FakeCluster
 from tests.support.client_core.group_members import group, member, step_until
+from tests.support.line_count import lines_run
 
 BUFFER_BYTES = 1 << 20
 
@@ -31,24 +30,6 @@ def with_records(partitions: int, batches: int, size: int, codec: int = 0) -> Fa
         for _ in range(batches):
             log.append(batch)
     return cluster
-
-
-def lines_run(work: Callable[[], object]) -> int:
-    """How many lines of Python this function executes."""
-    count = 0
-
-    def trace(*_: object) -> object:
-        nonlocal count
-        count += 1
-        return trace
-
-    before = sys.gettrace()
-    sys.settrace(trace)
-    try:
-        work()
-    finally:
-        sys.settrace(before)
-    return count
 
 
 @pytest.mark.extended

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 app = typer.Typer()
 
 STALLS_MAX = 5
-
+"""How many of the last stalls of brokers are printed."""
 
 REQUEST_MS = 2_000
 """How long to wait for a leader, a transaction coordinator or a group coordinator."""
@@ -65,10 +65,10 @@ def why(
     For a partition, it prints each change of leader, ISR and epoch, with its cause.
     If the cluster runs, it adds what is wrong now and the way back, and a transaction that holds
     back consumers with read_committed.
-    It also names the last times at which a broker waited for its disk, or did not run.
     For a topic, it does so for each partition; JSON has them in the list `partitions`.
     For one partition, it also prints what the leader has sent to each follower and heard from it.
     A follower that has all records may be silent.
+    The output also names the last times at which a broker waited for its disk, or did not run.
 
     For a group, it prints who joined, left or was too late, which partitions moved, and for how
     long nobody read them. That time ends with the assignment, before the client's first fetch, and
@@ -135,7 +135,9 @@ def why(
 
 def _print_stalls(events: Sequence[ClusterEvent], since_ms: int) -> None:
     """Print the last stalls of brokers. They delay clients although they change no partition."""
-    stalls = [e for e in events if e.event == "BrokerStalled" and e.at_ms >= since_ms]
+    from kcluster.core.traces import BrokerStalled
+
+    stalls = [e for e in events if e.event == BrokerStalled.__name__ and e.at_ms >= since_ms]
     for event in stalls[-STALLS_MAX:]:
         output.print_line(
             f"stall until {format_local_time(event.at_ms)}: {event.subject} {event.text}"

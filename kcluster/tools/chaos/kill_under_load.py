@@ -45,6 +45,8 @@ NOTE_S: Final = 2.0
 
 
 class KillCheck:
+    """Runs a checked load from before the first kill until the outage of the last one is over."""
+
     def __init__(
         self,
         connections: ProcessConnections,

@@ -6,9 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.basics.wording import join_truncated
-from kcluster.observe.diagnosis.availability import NAMED_MAX
-from kcluster.observe.diagnosis.problems import ENDED
+from kcluster.observe.diagnosis.availability import partition_names
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
 from kcluster.supervisor_client.process_commands import process_names
 from kcluster.wire.bus import control as c
@@ -16,6 +14,8 @@ from kcluster.wire.bus import control as c
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecoveryOutlook:
+    """The state that a cluster will reach without a command, and what is missing until then."""
+
     down: list[int]
     """The processes that will not work again without a command."""
     writable: set[int]
@@ -48,7 +48,7 @@ def foresee_recovery(
         comes_back = info.comes_back
         if comes_back is None:
             comes_back = id in restarted or state in ("running", "starting")
-        elif comes_back and state in ENDED and state != "failed":
+        elif comes_back and state in ("stopped", "killed"):
             awaiting_restart.add(id)
         if state == "running":
             running.add(id)
@@ -59,16 +59,17 @@ def foresee_recovery(
 
     partitions = [partition for partition in snapshot.partitions if partition.topic == topic]
     writable = [partition for partition in partitions if _will_take_writes(partition, working)]
-    behind = [str(partition.tp) for partition in writable if _awaits_replica(partition, working)]
+    writable_numbers = {partition.partition for partition in writable}
+    behind = [partition for partition in writable if _awaits_replica(partition, working)]
     awaited = ""
     if absent := sorted(working - running):
         awaited = f"{process_names(absent)} to run again"
     elif behind:
-        awaited = f"the ISR of {join_truncated(behind, NAMED_MAX)} to be complete"
+        awaited = f"the ISR of {partition_names(behind)} to be complete"
     return RecoveryOutlook(
         down=sorted({info.state.id for info in description.processes} - working),
-        writable={partition.partition for partition in writable},
-        unwritable=[p for p in partitions if not _will_take_writes(p, working)],
+        writable=writable_numbers,
+        unwritable=[p for p in partitions if p.partition not in writable_numbers],
         awaited=awaited,
         awaiting_restart=awaiting_restart & working,
     )

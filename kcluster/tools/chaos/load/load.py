@@ -314,14 +314,18 @@ class CheckedLoad:
                 self._refresh_partition_states(admin)
         if self.plan.has_transactions:
             self._read_with_new_consumer(settle_s)
-        unknown = [
+        if unknown := self._partitions_with_unknown_end:
+            names = join_truncated(unknown, NAMED_MAX)
+            self.notes.append(f"the high watermark of {names} is not known")
+
+    @property
+    def _partitions_with_unknown_end(self) -> list[str]:
+        """The names of the partitions for which no leader has named a high watermark."""
+        return [
             f"{self.plan.topic}-{partition}"
             for partition, end in enumerate(self._ends)
             if end.high_watermark < 0
         ]
-        if unknown:
-            names = join_truncated(unknown, NAMED_MAX)
-            self.notes.append(f"the high watermark of {names} is not known")
 
     def _note_client_errors(self, thread: ClientThread) -> None:
         if thread.breaks:
@@ -358,10 +362,10 @@ class CheckedLoad:
             end.leader = state.leader
             end.replicas = sorted(state.replicas)
             end.isr = sorted(state.isr)
-            log_start_offset, high_watermark = bounds.get(state.index, (-1, -1))
             end.has_leader_responded = state.index in bounds
-            if end.has_leader_responded:
-                end.log_start_offset = log_start_offset
+            if not end.has_leader_responded:
+                continue
+            end.log_start_offset, high_watermark = bounds[state.index]
             if high_watermark >= 0:
                 end.high_watermark = high_watermark
 
@@ -409,7 +413,7 @@ class CheckedLoad:
             return all(consumed.next_offset >= end.high_watermark for consumed, end in pairs)
 
         has_read = clock.wait_until(has_read_all, settle_s, AGAIN_S)
-        return has_read and all(end.high_watermark >= 0 for end in self._ends)
+        return has_read and not self._partitions_with_unknown_end
 
     def _finish_reading(self, settle_s: float) -> None:
         if self._share is not None:
@@ -431,8 +435,7 @@ class CheckedLoad:
             self.mark_incomplete(
                 "the topic has more records than can be checked against the readers"
             )
-        are_ends_known = all(end.high_watermark >= 0 for end in self._ends)
-        if self._readers and not self._is_drained and are_ends_known:
+        if self._readers and not self._is_drained and not self._partitions_with_unknown_end:
             self.notes.append(f"the readers did not reach the end in {settle_s:g} s")
 
     # --- the result

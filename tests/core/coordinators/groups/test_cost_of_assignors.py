@@ -5,9 +5,6 @@ The tests count lines of Python, because the time depends on the machine.
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Callable
-
 import pytest
 
 from kcluster.basics.partitions import TopicId
@@ -19,24 +16,7 @@ from kcluster.core.coordinators.groups.consumer.assignors import (
 )
 from kcluster.core.coordinators.groups.share import assignor as share_assignor
 from kcluster.core.coordinators.groups.streams.assignor import assign_tasks
-
-
-def lines_run(work: Callable[[], object]) -> int:
-    """Return how many lines of Python the function executes, with its calls and returns."""
-    count = 0
-
-    def trace(*_: object) -> object:
-        nonlocal count
-        count += 1
-        return trace
-
-    before = sys.gettrace()
-    sys.settrace(trace)
-    try:
-        work()
-    finally:
-        sys.settrace(before)
-    return count
+from tests.support.line_count import lines_run
 
 
 def topic_ids(count: int) -> list[TopicId]:
