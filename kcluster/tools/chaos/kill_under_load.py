@@ -107,10 +107,9 @@ class KillCheck:
         self._read_outlook()
         if not result.timelines:
             return "no process was killed"
-        if not self._is_topic_affected:
-            names = broker_names(self._victims)
-            how = f"to let the check create it anew: kcluster topic delete {LOAD.topic}"
-            return f"topic {LOAD.topic} has no replica on {names}; {how}"
+        # The topic may be older than a killed broker, so that the kills cannot affect the load.
+        if self._victims.isdisjoint({COORDINATOR, *self._topic_brokers}):
+            return self._explain_missing_replicas()
         exits_ns = [victim.died for victim in result.timelines[-1].victims.values()]
         if not all(exits_ns):
             return f"a process did not exit within {format_duration(self._timeout_ms)}"
@@ -173,14 +172,23 @@ class KillCheck:
         )
 
     @property
-    def _is_topic_affected(self) -> bool:
-        """Whether the kills can affect the load, whose topic may be older than a killed broker."""
-        return COORDINATOR in self._victims or any(
-            replica.broker in self._victims
+    def _topic_brokers(self) -> set[int]:
+        """The brokers that have a replica of the load's topic."""
+        return {
+            replica.broker
             for partition in self._snapshot.partitions
             if partition.topic == LOAD.topic
             for replica in partition.replicas
-        )
+        }
+
+    def _explain_missing_replicas(self) -> str:
+        """Say how the killed brokers get a replica. The command deletes nothing, because a topic
+        with this name may have a user's records."""
+        brokers = sorted(self._topic_brokers | self._victims)
+        ids = ",".join(map(str, brokers))
+        command = f"kcluster reassign {LOAD.topic}-0 --to {ids} --replicas {len(brokers)} --wait"
+        names = broker_names(self._victims)
+        return f"topic {LOAD.topic} has no replica on {names}; to add one: {command}"
 
     def _note_unwritable_partitions(self) -> None:
         names = partition_names(self._outlook.unwritable)

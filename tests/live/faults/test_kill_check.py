@@ -148,7 +148,9 @@ def test_a_kill_that_cannot_affect_the_topic_of_the_check_is_no_pass(cluster: Cl
     line = f"{partition.leader % 3 + 1} --restart-after 100ms --check"
     result = kill(cluster, line)
     assert result.returncode == 10
+    topic_id = partition.topic_id
     follow_hint(result.stderr, "has no replica on")
+    assert [partition.topic_id for partition in cluster.status().partitions] == [topic_id]
     assert kill(cluster, line).returncode == 0
 
 
