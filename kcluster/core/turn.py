@@ -206,8 +206,9 @@ class Sync(msgspec.Struct):
 
     path: str
     token: int
-    beside: str = ""
-    """Another file of the same directory, which is made durable before `path`."""
+    beside: tuple[str, ...] = ()
+    """Other files of the same directory, which are synced before `path`. Their names become durable
+    too."""
 
 
 DiskOperation = Append | Replace | Truncate | Rename | Delete | Sync

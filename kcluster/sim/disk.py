@@ -146,8 +146,7 @@ class SimDisk:
                     if name in self.durable:
                         self.deleted.add(name)
             case Sync(path, _, beside):
-                synced_paths = [beside, path] if beside else [path]
-                for synced_path in synced_paths:
+                for synced_path in (*beside, path):
                     syncing = self.begin_sync(synced_path)
                     if isinstance(syncing, int):
                         return syncing

@@ -118,8 +118,7 @@ class SimWorld:
         return 0
 
     def _start_sync(self, sync: Sync) -> None:
-        paths = [sync.beside, sync.path] if sync.beside else [sync.path]
-        begun = [self.disk.begin_sync(path) for path in paths]
+        begun = [self.disk.begin_sync(path) for path in (*sync.beside, sync.path)]
         delay_us = fast_randint(self.random, self.sync_us)
         self.scheduler.call_later(delay_us, lambda: self._end_sync(sync, begun))
 

@@ -13,7 +13,8 @@ too. So the first `Sync` of a file in this incarnation also syncs the directorie
 **Threads.** An fsync waits for the device, so it runs in a thread. Everything else is done in the
 loop's thread, because a write to the page cache is faster than a switch between threads. Deletions
 that no operation waits for run in another thread, which also closes replaced files. A file that
-waits for a thread keeps its descriptor, so the loop's thread does the work when too many wait.
+waits for a thread keeps its descriptor. When too many wait, further syncs begin later, and the
+loop's thread closes replaced files itself.
 
 **Snapshots** (`processes/datadir/snapshot_files.py`) share files with this disk through hard links.
 A file with several links is replaced by a copy before it is changed. A snapshot links no file that
@@ -119,7 +120,11 @@ class RealDisk:
         """The number of creations, renames and deletions. If one of them happens during a
         `Sync`, the `Sync` makes no name durable."""
         self._syncs: dict[str, deque[Sync]] = {}
-        """The syncs of each file. The first one runs, and the others wait for it."""
+        """The syncs of each file. Only the first one may run, and the others wait for it."""
+        self._ready_syncs: deque[Sync] = deque()
+        """The first syncs of files that have not begun, because too many files wait for threads."""
+        self._syncing_files = 0
+        """How many descriptors the syncs keep that have begun."""
         self._threads: ThreadPoolExecutor | None = None
         self._deleter: ThreadPoolExecutor | None = None
         """One thread, for deletions that no operation waits for, and for closing replaced files."""
@@ -432,26 +437,37 @@ class RealDisk:
     # --- syncs ----------------------------------------------------------------------------
 
     def _sync(self, operation: Sync) -> None:
-        file = self.open(operation.path)
-        if operation.beside:
-            self.open(operation.beside)  # A missing file fails before any sync has begun.
-        queue = self._syncs.get(operation.path)
-        if queue is not None:
-            queue.append(operation)
-            return
-        self._syncs[operation.path] = deque([operation])
-        self._start_sync(operation, file)
+        for path in (operation.path, *operation.beside):
+            self.open(path)  # A missing file fails before any sync has begun.
+        queue = self._syncs.setdefault(operation.path, deque())
+        queue.append(operation)
+        if len(queue) == 1:
+            self._ready_syncs.append(operation)
+            self._start_ready_syncs()
 
-    def _start_sync(self, operation: Sync, file: OpenFile) -> None:
+    def _start_ready_syncs(self) -> None:
+        while self._ready_syncs and self._syncing_files < max(self._waiting_files_max, 1):
+            operation = self._ready_syncs.popleft()
+            try:
+                self._start_sync(operation)
+            except OSError as error:
+                self._end_sync(operation, error.errno or errnos.EIO)
+
+    def _start_sync(self, operation: Sync) -> None:
+        """Raises OSError if a file cannot be opened."""
+        file = self.open(operation.path)
+        beside = {path: self.open(path) for path in operation.beside}
+        self._syncing_files += 1 + len(operation.beside)
         names = _unsynced_dir_entries(operation.path, self._durable_names)
-        if not names and os.path.dirname(operation.path) in self._deleted_in:
+        if not names and (beside or os.path.dirname(operation.path) in self._deleted_in):
             names = [operation.path]
         changes = self._name_changes
-        beside = self.open(operation.beside) if operation.beside else None
 
         def sync_files() -> int:
-            errno = self._sync_now(operation.beside, beside, ()) if beside else 0
-            return errno or self._sync_now(operation.path, file, names)
+            for path, other_file in beside.items():
+                if errno := self._sync_now(path, other_file, ()):
+                    return errno
+            return self._sync_now(operation.path, file, names)
 
         if self._call_in_loop is None:
             self._on_sync_done(operation, names, changes, sync_files())
@@ -463,9 +479,6 @@ class RealDisk:
             with contextlib.suppress(RuntimeError):  # The loop was closed during the fsync.
                 call_in_loop(self._on_sync_done, operation, names, changes, errno)
 
-        if len(self._syncs) > self._waiting_files_max:
-            sync_and_report()
-            return
         if self._threads is None:
             self._threads = ThreadPoolExecutor(SYNC_THREADS, "sync")
         raise_failure_in_loop(self._threads.submit(sync_and_report), call_in_loop)
@@ -496,19 +509,19 @@ class RealDisk:
         if not errno and changes == self._name_changes:
             self._durable_names.update(names)
             self._deleted_in.discard(os.path.dirname(operation.path))
+        self._syncing_files -= 1 + len(operation.beside)
+        self._end_sync(operation, errno)
+        self._start_ready_syncs()
+
+    def _end_sync(self, operation: Sync, errno: int) -> None:
+        """Report the end of a sync, and make the next sync of its file ready."""
         queue = self._syncs[operation.path]
         queue.popleft()
+        if queue:
+            self._ready_syncs.append(queue[0])
+        else:
+            del self._syncs[operation.path]
         self._notify_synced(SyncCompleted(operation.path, operation.token, errno))
-        while queue:
-            next_sync = queue[0]
-            try:
-                self._start_sync(next_sync, self.open(next_sync.path))
-                return
-            except OSError as error:
-                queue.popleft()
-                errno = error.errno or errnos.EIO
-                self._notify_synced(SyncCompleted(next_sync.path, next_sync.token, errno))
-        del self._syncs[operation.path]
 
     def _sync_directory_of(self, name: str) -> None:
         platform.sync_directory(os.path.dirname(self._prefix + name))

@@ -330,8 +330,21 @@ def ignores_case(directory: str | Path) -> bool:
     return is_same
 
 
+_is_data_ephemeral = False
+
+
+def skip_syncs() -> None:
+    """From now on, let the syncs of this process succeed without a system call.
+
+    The processes of an ephemeral cluster call this, because its data never outlive a reboot."""
+    global _is_data_ephemeral  # noqa: PLW0603 - it holds for all files of the process
+    _is_data_ephemeral = True
+
+
 def sync_data(fd: int, *, portable: bool = False) -> None:
     """Sync a file's data to disk."""
+    if _is_data_ephemeral:
+        return
     if not portable and hasattr(os, "fdatasync"):
         os.fdatasync(fd)
     else:
@@ -343,7 +356,7 @@ def write_back(fd: int, position: int, size: int, *, portable: bool = False) -> 
     less for the next sync. The fallback does nothing.
 
     Raises OSError when the write fails. The next sync does not report that failure again."""
-    if portable or not IS_LINUX:
+    if _is_data_ephemeral or portable or not IS_LINUX:
         return
     import ctypes  # noqa: PLC0415  (see `_prctl`)
 
@@ -360,6 +373,8 @@ def sync_file(fd: int) -> None:
 
     On macOS, fsync does not wait for the device (fsync(2) there), so F_FULLFSYNC is used. Some file
     systems refuse that."""
+    if _is_data_ephemeral:
+        return
     command = getattr(fcntl, "F_FULLFSYNC", None)
     if command is not None:
         try:

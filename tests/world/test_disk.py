@@ -266,17 +266,32 @@ def test_a_sync_with_a_rename_in_the_meantime_makes_no_name_durable(syncs: Any) 
     assert syncs.disk._durable_names == set()
 
 
-def test_a_sync_makes_the_file_beside_durable_first(
+def test_a_sync_makes_the_files_beside_durable_first(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     synced: list[int] = []
     disk = RealDisk(str(tmp_path))
     monkeypatch.setattr(disk, "_sync_now", lambda _, file, names: synced.append(file.fd) or 0)
+    beside = ("t-0/id", "t-0/epochs")
     disk.perform(append("t-0/0.log", 0, b"x"))
-    assert disk.perform(Sync("t-0/0.log", 1, "t-0/id")) == errno.ENOENT
     disk.perform(Replace("t-0/id", b"y"))
-    assert disk.perform(Sync("t-0/0.log", 2, "t-0/id")) == 0
-    assert synced == [disk.open("t-0/id").fd, disk.open("t-0/0.log").fd]
+    assert disk.perform(Sync("t-0/0.log", 1, beside)) == errno.ENOENT
+    disk.perform(Replace("t-0/epochs", b"z"))
+    assert disk.perform(Sync("t-0/0.log", 2, beside)) == 0
+    assert synced == [disk.open(path).fd for path in (*beside, "t-0/0.log")]
+
+
+def test_a_sync_makes_the_new_name_of_a_file_beside_durable(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    synced: list[str] = []
+    disk = RealDisk(str(tmp_path))
+    disk.perform(append("t-0/0.log", 0, b"x"))
+    disk.perform(Sync("t-0/0.log", 1))
+    monkeypatch.setattr(platform, "sync_directory", synced.append)
+    disk.perform(Replace("t-0/epochs", b"y"))
+    disk.perform(Sync("t-0/0.log", 2, ("t-0/epochs",)))
+    assert synced == [str(tmp_path / "t-0")]
 
 
 def test_the_loop_does_not_wait_for_an_unhurried_deletion(
@@ -362,14 +377,14 @@ def test_the_fallback_of_fdatasync_works(tmp_path: Path) -> None:
     assert resource.getrlimit(resource.RLIMIT_NOFILE)[1] > disk_module.OPEN_FILES
 
 
-def test_syncs_that_wait_for_threads_hold_few_descriptors(
+def test_many_waiting_syncs_hold_few_descriptors_and_none_runs_in_the_loop(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     device_responds = threading.Event()
 
     def sync_data(fd: int, portable: bool) -> None:
-        if threading.current_thread() is not threading.main_thread():
-            device_responds.wait(PATIENCE_S)
+        assert threading.current_thread() is not threading.main_thread()
+        device_responds.wait(PATIENCE_S)
 
     monkeypatch.setattr(platform, "sync_data", sync_data)
     calls: queue.SimpleQueue[Any] = queue.SimpleQueue()

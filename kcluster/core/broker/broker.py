@@ -126,8 +126,8 @@ class BrokerCore:
         self.pending_work = pending_work = PendingWork(traffic)
         self.log_portions = LogPortions(state)
         self._first_flushes = LogPortions(state)
-        """The flushes that follow the first records of logs. Each waits for the disk in this
-        thread, to make the leader epochs durable, and no acknowledgement depends on them."""
+        """The flushes that follow the first records of logs. Each opens several files in this
+        thread, and no acknowledgement depends on them."""
         self.deadlines = deadlines = Deadlines()
         self.checkpoints = Checkpoints(files)
         self.replica_set = LocalReplicas(state, random, self.checkpoints)

@@ -201,7 +201,7 @@ class LocalReplicas(msgspec.Struct, eq=False):
                 text = f"{path} was rebuilt, because it contradicted the log"
                 self.report_disk_problem(turn, text, traces.WarningKind.LOG_REPAIRED)
             if stale:
-                replica.log.save_indexes_and_epochs(turn)
+                replica.log.save_indexes(turn)
 
     def write_due_manifests(self, turn: Turn) -> None:
         """Write some of the manifests that lag behind their logs. A log that the metadata has not

@@ -4,6 +4,9 @@ A sync covers what was written to a file before it began. When it has ended, `fl
 the end of the durable records. That is also the log's recovery point: after a power failure,
 records below it are complete, and all others may be missing or damaged.
 
+The leader epochs of durable records must be durable too (INV-8). So after a change of the epochs,
+each sync of a segment first syncs their file, until one of these syncs has ended.
+
 After a failed sync, the log takes no more appends, because the kernel marks the pages as clean
 although they were lost (KAFKA-10778).
 """
@@ -36,6 +39,7 @@ class FsyncTracker:
         "_first_token",
         "_last_flush_ms",
         "_log",
+        "_of_epochs",
         "_targets",
         "_tokens",
         "flushed_end",
@@ -61,6 +65,9 @@ class FsyncTracker:
         because they may lie above the new log end."""
         self.of_truncation = 0
         """Token of the sync after the last truncation, while it runs; otherwise 0."""
+        self._of_epochs = 0
+        """Token of the first sync that covers the present leader epochs, while it runs; otherwise
+        0."""
         self.unsynced_path = ""
         """Another file of the log that the next sync must make durable; empty for none."""
         self._last_flush_ms = 0
@@ -110,20 +117,36 @@ class FsyncTracker:
         for target in self._targets.values():
             if target.segment is segment and target.end_offset >= end_offset:
                 return
-        self._log.save_epochs_if_dirty(turn)
-        self._targets[self.sync_file(turn, segment.path)] = FlushPoint(segment, end_offset)
+        self._targets[self._sync_with_epochs(turn, segment)] = FlushPoint(segment, end_offset)
+
+    def sync_epochs(self, turn: Turn) -> None:
+        """Start to sync the leader epochs, unless they are durable or a running sync covers them.
+        A log without records has nothing to lose, and is not synced."""
+        if self._log.epochs.is_dirty and self._log.size_bytes:
+            self._sync_with_epochs(turn, self._log.chain.active)
+
+    def _sync_with_epochs(self, turn: Turn, segment: Segment) -> int:
+        epochs = self._log.epochs
+        beside = (self._log.epochs_path,) if epochs.is_dirty or self._of_epochs else ()
+        token = self.sync_file(turn, segment.path, beside)
+        if epochs.is_dirty:
+            epochs.is_dirty = False
+            self._of_epochs = token
+        return token
 
     def sync_truncation(self, turn: Turn) -> None:
         """Start to sync the truncated file and the deletions in its directory."""
         self.of_truncation = self.sync_file(turn, self._log.chain.active.path)
 
-    def sync_file(self, turn: Turn, path: str) -> int:
-        """Start an fsync of a file. Returns the id (`token`) that the `SyncCompleted` event will
-        have when it ends."""
+    def sync_file(self, turn: Turn, path: str, beside: tuple[str, ...] = ()) -> int:
+        """Start an fsync of a file, and of the files `beside` it. Returns the id (`token`) that the
+        `SyncCompleted` event will have when it ends."""
         token = next(self._tokens)
         self.under_way[token] = path
-        turn.disk.append(Sync(path, token, self.unsynced_path))
-        self.unsynced_path = ""
+        if self.unsynced_path:
+            beside = (self.unsynced_path, *beside)
+            self.unsynced_path = ""
+        turn.disk.append(Sync(path, token, beside))
         return token
 
     def on_synced(self, event: SyncCompleted) -> None:
@@ -134,6 +157,10 @@ class FsyncTracker:
             return
         if event.token == self.of_truncation:
             self.of_truncation = 0
+        if event.token == self._of_epochs:
+            self._of_epochs = 0
+            # The segment may have been deleted before the sync began, which fails no log.
+            log.epochs.is_dirty |= bool(event.errno)
         target = self._targets.pop(event.token, None)
         # The failure also counts when a truncation has removed the target, if the file is in use.
         is_own = event.token > self._first_token

@@ -44,7 +44,7 @@ class LeaderEpochs:
         self.starts: list[int] = []
         """First offset of each epoch."""
         self.is_dirty = False
-        """Whether the cache has changed since it was last synced to disk."""
+        """Whether the cache has changed since the last sync of its file began."""
 
     @property
     def latest(self) -> int:

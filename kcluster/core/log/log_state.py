@@ -239,20 +239,17 @@ class LogState:
             if aborted is not None:
                 self.chain.items[self.chain.index_of(aborted.last_offset)].aborted.add(aborted)
 
-    def save_epochs(self, turn: Turn, *, durable: bool = False) -> None:
-        """Write the leader epoch checkpoint.
+    @property
+    def epochs_path(self) -> str:
+        return f"{self.directory}/{EPOCHS_FILE}"
 
-        The write is usually not `durable`, or a failover of a thousand partitions would wait for as
-        many syncs. `flush` makes the file durable before the records. If the file is lost before
-        the flush, recovery rebuilds it from the records, which it reads anyway."""
-        path = f"{self.directory}/{EPOCHS_FILE}"
-        turn.disk.append(Replace(path, self.epochs.encode(), durable))
-        if durable:
-            self.epochs.is_dirty = False
+    def save_epochs(self, turn: Turn) -> None:
+        """Write the leader epoch checkpoint. Call this after each change of the epochs.
 
-    def save_epochs_if_dirty(self, turn: Turn) -> None:
-        if self.epochs.is_dirty and self.size_bytes:  # without records there is nothing to lose
-            self.save_epochs(turn, durable=True)
+        The file is synced together with the next records (`fsyncs.py`), or a failover of a thousand
+        partitions would wait for as many syncs. If the file is lost before that, recovery rebuilds
+        it from the records, which it reads anyway."""
+        turn.disk.append(Replace(self.epochs_path, self.epochs.encode()))
 
     def raise_compacted_end(self, offset: int) -> None:
         """Note that this log is compacted up to `offset`, which is exclusive."""

@@ -67,18 +67,19 @@ class PartitionLog(LogState):
         recovery.run(log_start_offset, high_watermark, first_dirty_offset)
 
     def close(self, turn: Turn) -> None:
-        """Prepare a clean shutdown: write indexes, producers, epochs and the manifest, and flush.
+        """Prepare a clean shutdown: write indexes, producers and the manifest, and sync the log.
         When all syncs have ended, `flushed_end` is the recovery point for the checkpoint."""
         if self.failure:
             return
-        self.save_indexes_and_epochs(turn)
+        self.save_indexes(turn)
         self.chain.active.aborted.write(turn)
         if self.log_end_offset not in self.snapshots.offsets and len(self.producers):
             self.snapshot_producers(turn)
         self.manifest.write(turn)
         self.syncs.flush(turn)
+        self.syncs.sync_epochs(turn)
 
-    def save_indexes_and_epochs(self, turn: Turn) -> None:
+    def save_indexes(self, turn: Turn) -> None:
         """Write the indexes of the active segment, and of the segments whose index files are
         damaged."""
         if self.failure:
@@ -87,7 +88,6 @@ class PartitionLog(LogState):
         for segment in self.chain:
             if segment.size and (segment is active or segment.indexes.is_stale):
                 segment.indexes.write(turn)
-        self.save_epochs_if_dirty(turn)
 
     @property
     def acknowledgeable_end(self) -> int:

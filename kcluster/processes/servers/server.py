@@ -83,6 +83,8 @@ class ServerArguments(msgspec.Struct, frozen=True, kw_only=True):
     follows_silent_end: bool = False
     """Whether an earlier incarnation died without the controller being told, so that its session
     may not have expired yet."""
+    is_ephemeral: bool = False
+    """Whether the cluster's data are deleted when it stops."""
     parent: int = 0
     """The pid of the parent process. The server exits when its parent does."""
     is_portable: bool = False
@@ -99,6 +101,8 @@ def set_up_process(arguments: ServerArguments) -> None:
     reset_signals()
     platform.preallocate_fd_table()
     platform.keep_freed_memory()
+    if arguments.is_ephemeral:
+        platform.skip_syncs()
     _send_debug_output_to_log()
 
 

@@ -48,6 +48,7 @@ from kcluster.supervisor_client.emulated_release import parse_kafka_release, req
 from kcluster.supervisor_client.option_names import option_name, start_hint, use_option_spelling
 from kcluster.wire.bus import control as c
 from kcluster.wire.security import Security
+from kcluster.world import platform
 from kcluster.world.descriptors import require_descriptors
 from kcluster.world.process_table import ProcessExitWatcher
 
@@ -232,6 +233,8 @@ def _lock_dir_and_configure(up: c.Up) -> Workdir:
     )
     try:
         cluster = workdir.cluster
+        if cluster.is_ephemeral:
+            platform.skip_syncs()
         _set_first_id(up, cluster)
         require_same_release(cluster, up.like_kafka)
         cluster.like_kafka = up.like_kafka or cluster.like_kafka

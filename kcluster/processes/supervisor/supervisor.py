@@ -264,6 +264,7 @@ class Supervisor:
             security=cluster.security,
             security_dir=str(self.workdir.security_dir),
             follows_silent_end=process.silent_end_ms > 0,
+            is_ephemeral=cluster.is_ephemeral,
         )
 
     def _begin_compaction(self, id: int) -> None:

@@ -128,6 +128,6 @@ def test_a_log_writes_and_syncs_nothing_after_a_failed_sync() -> None:
     bench.commit(synced=False)
     bench.end_syncs(errno.EIO)
     bench.log.syncs.flush(bench.turn)
-    bench.log.save_indexes_and_epochs(bench.turn)
+    bench.log.save_indexes(bench.turn)
     bench.log.close(bench.turn)
     assert bench.turn.disk == []

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import errno
+
 from kcluster.config import LogConfig
 from kcluster.core.log.leader_epochs import FILE_NAME, LeaderEpochs
 from kcluster.core.log.partition_log import RestartKind
+from kcluster.core.turn import Replace, Sync, SyncCompleted
 from tests.support.core.log.bench import DIRECTORY, Bench, batch
 
 
@@ -121,3 +124,33 @@ def test_the_leader_epochs_stay_durable_when_the_log_start_has_replaced_their_fi
     bench.log.advance_log_start(bench.turn, 3)
     bench.shut_down()
     assert epochs_after_power_failure(bench) == [(3, 3)]
+
+
+def begin_flush(bench: Bench) -> list[Sync]:
+    """Start a flush, and return its syncs. None of its operations may wait for the disk."""
+    bench.log.syncs.flush(bench.turn)
+    operations = list(bench.turn.disk)
+    assert not any(isinstance(operation, Replace) and operation.durable for operation in operations)
+    bench.commit(synced=False)
+    return [operation for operation in operations if isinstance(operation, Sync)]
+
+
+def test_each_sync_takes_changed_leader_epochs_along_until_one_has_ended() -> None:
+    bench = with_two_synced_epochs()
+    epochs_path = f"{DIRECTORY}/{FILE_NAME}"
+    for _ in range(2):
+        bench.produce(epoch=5)
+        assert [sync.beside for sync in begin_flush(bench)] == [(epochs_path,)]
+    bench.commit()
+    bench.produce(epoch=5)
+    assert [sync.beside for sync in begin_flush(bench)] == [()]
+
+
+def test_the_leader_epochs_are_synced_again_if_their_sync_found_its_segment_deleted() -> None:
+    bench = with_two_synced_epochs()
+    bench.produce(epoch=5)
+    (sync,) = begin_flush(bench)
+    bench.syncs.clear()
+    bench.log.syncs.on_synced(SyncCompleted(f"{DIRECTORY}/deleted.log", sync.token, errno.ENOENT))
+    bench.produce(epoch=5)
+    assert [sync.beside for sync in begin_flush(bench)] == [(f"{DIRECTORY}/{FILE_NAME}",)]

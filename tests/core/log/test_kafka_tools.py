@@ -96,16 +96,16 @@ def test_dump_log_segments_reports_no_problem_in_the_files(story: str, tmp_path:
     jars()
     bench = filled()
     if story == "running":
-        bench.log.save_indexes_and_epochs(bench.turn)
+        bench.log.save_indexes(bench.turn)
         bench.commit()
         bench.produce(batch(2, size=3000), 9)
     elif story == "shut down":
         bench.shut_down()
     elif story == "cut and gone on":
-        bench.log.save_indexes_and_epochs(bench.turn)
+        bench.log.save_indexes(bench.turn)
         bench.log.truncate_to(bench.turn, bench.log.log_end_offset // 2)
         bench.produce(batch(3), 9)
-        bench.log.save_indexes_and_epochs(bench.turn)
+        bench.log.save_indexes(bench.turn)
     else:
         bench.disk.files[bench.log.chain.active.path].data += b"\0\0\0\0torn"
         bench.reopen(RestartKind.CRASH)

@@ -209,7 +209,7 @@ class LogMachine(RuleBasedStateMachine):
     def checkpoint(self) -> None:
         self.commit(True)
         self.bench.recovery_point = self.bench.log.flushed_end
-        self.bench.log.save_indexes_and_epochs(self.bench.turn)
+        self.bench.log.save_indexes(self.bench.turn)
 
     @rule()
     def flush(self) -> None:

@@ -105,7 +105,7 @@ class Life(Bench):
 
     def checkpoint_all(self) -> None:
         self.recovery_point = self.log.flushed_end
-        self.log.save_indexes_and_epochs(self.turn)
+        self.log.save_indexes(self.turn)
         self.commit()
 
     def restart(self, restart: RestartKind) -> None:

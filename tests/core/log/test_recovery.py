@@ -601,7 +601,7 @@ def test_index_files_that_were_not_durable_are_not_trusted_after_a_power_failure
     """The sealed segment gets new files, and the active one keeps its indexes in memory."""
     bench = filled(6)
     sealed_indexes = index_files(bench)
-    bench.log.save_indexes_and_epochs(bench.turn)
+    bench.log.save_indexes(bench.turn)
     bench.commit()
     for name in index_files(bench):
         bench.disk.files[name].data.clear()
@@ -613,7 +613,7 @@ def test_index_files_that_were_not_durable_are_not_trusted_after_a_power_failure
 def test_a_segment_that_recovery_has_cut_to_nothing_can_be_deleted_later() -> None:
     """Its index files are gone, so renaming them would fail."""
     bench = filled(1)
-    bench.log.save_indexes_and_epochs(bench.turn)
+    bench.log.save_indexes(bench.turn)
     bench.commit()
     del active(bench)[-1]
     log = bench.reopen(RestartKind.LOSSY)

@@ -99,9 +99,12 @@ class RecoveredEpochs:
         log.epochs = cache
         has_records = end_offset > log.log_start_offset
         log.last_epoch = cache.epoch_of(end_offset - 1) if has_records else -1
-        cache.is_dirty = self._restart is not RestartKind.CLEAN
+        if self._content is None and not cache.epochs:
+            cache.is_dirty = False
+            return []
         content = cache.encode()
-        if content == self._content or (self._content is None and not cache.epochs):
+        if content == self._content:
+            cache.is_dirty = self._restart is not RestartKind.CLEAN
             return []
         cache.is_dirty = True
         return [Replace(self._path, content)]
