@@ -8,6 +8,7 @@ import os
 import signal
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator
 
 from kcluster.supervisor_client.find import connect, running_cluster
@@ -18,16 +19,19 @@ EXIT_LOST = 11
 
 @contextlib.contextmanager
 def own_cluster(brokers: int, options: list[str]) -> Iterator[Brokers]:
-    """A new one, gone afterwards."""
+    """Start a new cluster, and delete it afterwards. It is not ephemeral, because it would then
+    skip the syncs that a peer pays for."""
     name = f"kill-{os.getpid()}"
     kcluster = [sys.executable, "-m", "kcluster.cli.main"]
-    up = ["up", "-c", name, "-n", str(brokers), "--any-port", "--ephemeral", "-d", *options]
-    subprocess.run([*kcluster, *up], check=True, stdout=subprocess.DEVNULL)
-    try:
-        with connect(name) as control:
-            yield KclusterBrokers(running_cluster(name).bootstrap, control)
-    finally:
-        subprocess.run([*kcluster, "down", "-c", name], check=False, capture_output=True)
+    up = ["up", "-c", name, "-n", str(brokers), "--any-port", "-d", *options]
+    with tempfile.TemporaryDirectory() as directory:
+        subprocess.run([*kcluster, *up, "--dir", directory], check=True, stdout=subprocess.DEVNULL)
+        try:
+            with connect(name) as control:
+                yield KclusterBrokers(running_cluster(name).bootstrap, control)
+        finally:
+            for words in (["down"], ["purge", "--confirm", name]):
+                subprocess.run([*kcluster, *words, "-c", name], check=False, capture_output=True)
 
 
 @contextlib.contextmanager

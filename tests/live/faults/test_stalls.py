@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 
 import psutil
@@ -9,6 +10,9 @@ import pytest
 
 from kcluster import Cluster
 from kcluster.cluster.failure_report import report_lines
+from kcluster.tui.start import TuiLauncher
+from kcluster.tui.watch_feed import WatchFeed
+from tests.live.tui.test_top import Screen
 from tests.support.commands import kcluster
 from tests.support.waiting import wait_until
 
@@ -36,6 +40,14 @@ def why(cluster):
     return kcluster("why", "orders-0", "-c", cluster.name).stdout
 
 
+async def see_in_overview(cluster, text):
+    watch = WatchFeed(cluster.name)
+    watch.start()
+    app = TuiLauncher(watch).create_app()
+    async with app.run_test(size=(120, 40)) as pilot:
+        await Screen(app, pilot).until_seen(text)
+
+
 def test_a_write_waits_for_a_slow_disk_and_no_leader_moves(cluster, orders):
     leader = leader_of(cluster)
     cluster.fault.disk(leader, slow=5, topic="orders")
@@ -45,6 +57,7 @@ def test_a_write_waits_for_a_slow_disk_and_no_leader_moves(cluster, orders):
     assert [event.text for event in cluster.events() if event.event == "BrokerFenced"] == []
     assert leader_of(cluster) == leader
     assert any("for its disk" in line for line in report_lines(cluster, 0, None))
+    asyncio.run(see_in_overview(cluster, "for its disk"))
 
 
 def test_a_cut_link_is_detected_while_the_broker_waits_for_its_disk(cluster, orders):
