@@ -129,9 +129,10 @@ class LocalReplicas(msgspec.Struct, eq=False):
     ) -> None:
         def new_log() -> PartitionLog:
             log = self._new_log(tp, topic_id, directory)
-            if restart is not RestartKind.CLEAN:
-                # A crash may have come before the sync of this file. That also holds for a start
-                # after a power failure, which is repeated if its process crashes early.
+            if restart is not RestartKind.CLEAN or not self._checkpoints.was_synced(tp):
+                # This file is synced with the first records, so not even a clean shutdown syncs
+                # it in an empty log. A crash may have come before that sync. So may a start after a
+                # power failure, which is repeated if its process crashes early.
                 log.syncs.unsynced_path = f"{directory}/{FILE_NAME}"
             return log
 

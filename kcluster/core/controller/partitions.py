@@ -603,9 +603,10 @@ class PartitionControl:
                 return NO_LEADER
             if id not in self._reports and (self.image.is_alive(id) or self.is_expected(id)):
                 return NO_LEADER
-        nothing = LogEnd(*key, -1, 0)
+        # A broker without the log may have lost it, so it does not show that nothing was committed.
+        missing_log = LogEnd(*key, -1, 0, is_damaged=True)
         logs = {
-            id: self._reports[id].get(key, nothing)
+            id: self._reports[id].get(key, missing_log)
             for id in replicas
             if id in self._reports and self._can_lead_soon(id, key)
         }

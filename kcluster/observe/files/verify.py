@@ -370,8 +370,8 @@ def _check_checkpoints(cluster: ClusterToVerify, report: VerifyReport) -> Checkp
                 path = f"{directory.name}/{name}"
                 report.damage.append(Damage("", -1, broker, path, str(error)))
         report.notes += [
-            f"{directory.name}/{path.name}: the metadata does not know this partition, so the"
-            " broker has set it aside"
+            f"{directory.name}/{path.name}: the broker has set it aside, so it was not checked;"
+            " `kcluster events --type warning` says why"
             for path in own_entries(directory, Entry.STRAY_PARTITION)
         ]
     return stored

@@ -170,6 +170,25 @@ def test_a_lost_topic_id_is_taken_from_the_manifest() -> None:
     assert stage[1].disk.read("orders-0/partition.metadata", 0, 99) == format_metadata(TOPIC_ID)
 
 
+@pytest.mark.parametrize("restart", ["clean", "crash"])
+def test_the_topic_id_of_a_log_that_was_empty_at_a_restart_is_synced_with_its_records(
+    restart: str,
+) -> None:
+    stage = Stage(1)
+    stage.create([1], flush_messages="1")
+    if restart == "clean":
+        stage[1].hears(SUPERVISOR, bus.Stop(False))
+        stage[1].end_syncs()
+        assert stage[1].core.has_stopped
+    member = stage.restart(1, restart)
+    stage.change(leader_epoch=1)
+    member.asks(produce(b"first"), 9)
+    member.end_syncs()
+    assert produced(member.answer()).error_code == 0
+    member.disk.lose_power()
+    assert stage.restart(1, "lossy").records() == [b"first"]
+
+
 def test_a_log_without_a_readable_topic_id_is_set_aside() -> None:
     stage = with_a_record()
     stage[1].disk.perform(Replace("orders-0/partition.metadata", b"garbage"))

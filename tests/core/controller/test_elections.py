@@ -214,6 +214,21 @@ def test_with_flush_messages_1_a_replica_that_was_in_sync_leads_after_a_power_fa
     assert playbook.partition().leader == (2 if is_damaged else 1)
 
 
+def test_with_flush_messages_1_a_replica_that_was_in_sync_does_not_lead_without_its_log() -> None:
+    playbook = Playbook()
+    playbook.join(1, 2, 3)
+    playbook.make_topic("t", [1, 2, 3], configs={"flush.messages": "1", "min.insync.replicas": "2"})
+    t = playbook.partition().topic_id
+    for id in (3, 1, 2):
+        playbook.die(id)
+    assert playbook.partition().elr == [1, 2]
+    playbook.register(1, restart="lossy", logs=[])
+    playbook.register(2, restart="lossy", logs=[])
+    playbook.register(3, restart="lossy", logs=[bus.LogEnd(t, 0, 0, 1)])
+    playbook.heartbeats(1, 2, 3)
+    assert playbook.partition().leader == 3
+
+
 def test_with_flush_messages_1_a_damaged_log_that_was_in_sync_may_have_the_most() -> None:
     """Broker 2 was in sync as well, and its file was cut while it was down. After a power
     failure, that looks like an unfinished write (seed 1401491)."""
