@@ -3,7 +3,8 @@
 Kafka's heartbeats have a thread of their own (`BrokerLifecycleManager`). Here the loop sends them,
 and this thread steps in only when one is overdue. A pause or a kill stops the thread too, and it
 sends nothing over a cut link, so the controller detects those as quickly as without it. The loop
-applies new faults, though, so a link that is cut during a wait stays open until the wait ends.
+applies new faults, though, so a link that is cut during a wait stays open until the wait ends. It
+also learns of a restarted controller, which therefore fences a broker that is still waiting.
 
 The loop still gets `ProcessStalled` after a wait that was longer than the session (INV-19), because
 it cannot know whether the messages of this thread have arrived.
@@ -13,6 +14,7 @@ from __future__ import annotations
 
 import threading
 import time
+from collections import deque
 from typing import Final
 
 from kcluster.wire.bus.servers import StillRunning
@@ -21,6 +23,9 @@ from kcluster.world.turn_driver import exit_on_bug
 
 LATE_S: Final = 0.5
 """If the thread wakes this much later than it was due, the whole process has not run."""
+
+PAUSES_KEPT: Final = 16
+"""How many pauses the thread remembers. Only those within one turn of the loop are needed."""
 
 
 class HeartbeatThread(threading.Thread):
@@ -34,7 +39,9 @@ class HeartbeatThread(threading.Thread):
         self._bus = bus
         self._interval_s = interval_ms / 1000
         self._woke_s = time.monotonic()
-        self._woke_late_s = 0.0
+        self._pauses: deque[tuple[float, float]] = deque(maxlen=PAUSES_KEPT)
+        """The times of the last waking before each pause of the process, and the first after it."""
+        self._lock = threading.Lock()
 
     def run(self) -> None:
         try:
@@ -42,16 +49,26 @@ class HeartbeatThread(threading.Thread):
             while True:
                 time.sleep(self._interval_s)
                 now_s = time.monotonic()
-                if self._is_late(now_s):
-                    self._woke_late_s = now_s
-                self._woke_s = now_s
+                self.note_waking(now_s)
                 self._send_if_overdue(now_s)
         except Exception as error:
             exit_on_bug(error)
 
-    def has_paused_since(self, since_s: float) -> bool:
-        """Whether this thread, and thus the whole process, has not run at some time since then."""
-        return self._is_late(time.monotonic()) or self._woke_late_s > since_s
+    def note_waking(self, now_s: float) -> None:
+        with self._lock:
+            if self._is_late(now_s):
+                self._pauses.append((self._woke_s, now_s))
+            self._woke_s = now_s
+
+    def paused_s_since(self, since_s: float) -> float:
+        """Return for how long the whole process has not run since then. Each pause counts from the
+        last waking before it, so the result can be one interval too long."""
+        now_s = time.monotonic()
+        with self._lock:
+            pauses = list(self._pauses)
+            if self._is_late(now_s):
+                pauses.append((self._woke_s, now_s))
+        return sum(end_s - max(begin_s, since_s) for begin_s, end_s in pauses if end_s > since_s)
 
     def _is_late(self, now_s: float) -> bool:
         return now_s - self._woke_s > self._interval_s + LATE_S

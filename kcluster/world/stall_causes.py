@@ -38,9 +38,10 @@ class StallReporter:
 
     def _report(self, gap_s: float, busy_s: float) -> None:
         # A pause may begin in the middle of a write, which then seems to be slow.
-        has_paused = self._heartbeats.has_paused_since(self._turn_s)
-        disk_s = 0.0 if has_paused else min(self._world.disk_s, gap_s - busy_s)
+        paused_s = self._heartbeats.paused_s_since(self._turn_s)
+        disk_s = max(0.0, min(self._world.disk_s, gap_s - busy_s - paused_s))
         if disk_s >= STALL_S:
             self._world.trace([BrokerStalled(self._broker_id, int(disk_s * 1000), is_disk=True)])
-        elif (idle_s := gap_s - busy_s - disk_s) >= STALL_S:
+        idle_s = gap_s - busy_s - disk_s
+        if idle_s >= STALL_S:
             self._world.trace([BrokerStalled(self._broker_id, int(idle_s * 1000), is_disk=False)])
