@@ -255,8 +255,8 @@ class Turn:
     all turns."""
 
     __slots__ = (
-        "before_writes", "clock", "closes", "disk", "now_ms", "replies", "sends", "timers",
-        "traces", "wall_ms",
+        "appends", "before_writes", "clock", "closes", "disk", "now_ms", "replies", "sends",
+        "timers", "traces", "wall_ms",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -268,6 +268,9 @@ class Turn:
         """The cluster's clock, which says how `wall_ms` differs from the real time. It is kept for
         later turns."""
         self.disk: list[DiskOperation] = []
+        self.appends: dict[str, Append] = {}
+        """The last append to each file, among the appends with which `disk` ends. One turn may
+        write to thousands of logs."""
         self.before_writes: list[Callable[[], None]] = []
         """Callbacks that run just before the operations in `disk` are carried out. They fill in the
         content of files that several events have changed, so that it is encoded only once."""
@@ -295,16 +298,16 @@ class Turn:
         two become one operation.
 
         Returns the operation that contains the buffer. Its owner may still empty it."""
-        for operation in reversed(self.disk):
-            if type(operation) is not Append:
-                break
-            if operation.path == path:
-                if operation.position + operation.size != position:
-                    break
+        if not self.disk or type(self.disk[-1]) is not Append:
+            self.appends = {}
+        elif path in self.appends:
+            operation = self.appends[path]
+            if operation.position + operation.size == position:
                 operation.buffers.append(buffer)
                 operation.size += len(buffer)
                 return operation
         operation = Append(path, position, owner, [buffer], len(buffer))
+        self.appends[path] = operation
         self.disk.append(operation)
         return operation
 
@@ -337,6 +340,7 @@ class Turn:
 
     def clear(self) -> None:
         self.disk.clear()
+        self.appends.clear()
         self.before_writes.clear()
         self.sends.clear()
         self.replies.clear()
@@ -467,6 +471,7 @@ def _perform_disk_operations(core: StateMachine, turn: Turn, world: World) -> No
         turn.before_writes.pop()()
     operations = turn.disk
     turn.disk = []
+    turn.appends = {}
     for operation in operations:
         errno = world.perform(operation)
         if type(operation) is Append:
