@@ -14,6 +14,8 @@ allowed: a client that is denied reading may still describe.
 
 from __future__ import annotations
 
+import functools
+import itertools
 from collections.abc import Iterable, Iterator
 from typing import Final
 
@@ -23,6 +25,7 @@ from kcluster.basics.addresses import format_ip_like_java
 from kcluster.wire.acl import (
     EVERYBODY,
     EVERYTHING,
+    OPERATIONS,
     USER_PREFIX,
     Acl,
     AclFilter,
@@ -60,10 +63,29 @@ class AclSubject(msgspec.Struct, frozen=True):
         Kafka compares hosts as strings, with Java's notation of the address. Here Python's notation
         matches too, and a deny matches in every notation.
         """
-        if acl.principal not in (EVERYBODY, USER_PREFIX + self.user):
-            return False
-        host = format_ip_like_java(acl.host) if acl.permission == Permission.DENY else acl.host
-        return host in (EVERYTHING, self.host, format_ip_like_java(self.host))
+        return _grantee_of(acl) in _grantees_matching(self)
+
+
+_Grantee = tuple[str, str]
+"""The principal and the host that an ACL is about."""
+
+_ResourceKey = tuple[Resource, Pattern, str]
+
+
+def _grantee_of(acl: Acl) -> _Grantee:
+    host = format_ip_like_java(acl.host) if acl.permission == Permission.DENY else acl.host
+    return acl.principal, host
+
+
+@functools.lru_cache(maxsize=1024)
+def _grantees_matching(subject: AclSubject) -> frozenset[_Grantee]:
+    principals = EVERYBODY, USER_PREFIX + subject.user
+    hosts = EVERYTHING, subject.host, format_ip_like_java(subject.host)
+    return frozenset(itertools.product(principals, hosts))
+
+
+def _strings_of(acl: Acl) -> list[tuple[str, str]]:
+    return [("name", acl.name), ("principal", acl.principal), ("host", acl.host)]
 
 
 class AuthorizationResult(msgspec.Struct, frozen=True):
@@ -76,12 +98,16 @@ class AuthorizationResult(msgspec.Struct, frozen=True):
 
 
 class Acls:
-    """The ACLs of a cluster, indexed by their resources."""
+    """The ACLs of a cluster. A request may name thousands of topics or filters, so no lookup for
+    one of them reads the ACLs of other resources or users."""
 
     def __init__(self) -> None:
-        self._all: dict[Acl, None] = {}
-        """All ACLs, in the order in which they were added."""
-        self._by_name: dict[tuple[Resource, Pattern, str], list[Acl]] = {}
+        self._all: dict[Acl, int] = {}
+        """All ACLs in the order in which they were added, each with a number that rises in this
+        order."""
+        self._by_resource: dict[_ResourceKey, dict[_Grantee, list[Acl]]] = {}
+        self._by_string: dict[tuple[str, str], set[Acl]] = {}
+        """The ACLs with each name, principal and host, by the field and its value."""
         self._prefix_sizes: dict[Resource, dict[int, int]] = {}
         """How many ACLs there are for prefixes of each length."""
         self.changes = 0
@@ -100,8 +126,11 @@ class Acls:
         if acl in self._all:
             return
         self.changes += 1
-        self._all[acl] = None
-        self._by_name.setdefault((acl.resource, acl.pattern, acl.name), []).append(acl)
+        self._all[acl] = self.changes
+        by_grantee = self._by_resource.setdefault((acl.resource, acl.pattern, acl.name), {})
+        by_grantee.setdefault(_grantee_of(acl), []).append(acl)
+        for string in _strings_of(acl):
+            self._by_string.setdefault(string, set()).add(acl)
         if acl.pattern == Pattern.PREFIXED:
             sizes = self._prefix_sizes.setdefault(acl.resource, {})
             sizes[len(acl.name)] = sizes.get(len(acl.name), 0) + 1
@@ -112,9 +141,11 @@ class Acls:
         self.changes += 1
         del self._all[acl]
         key = acl.resource, acl.pattern, acl.name
-        self._by_name[key].remove(acl)
-        if not self._by_name[key]:
-            del self._by_name[key]
+        _remove_from_index(self._by_resource[key], _grantee_of(acl), acl)
+        if not self._by_resource[key]:
+            del self._by_resource[key]
+        for string in _strings_of(acl):
+            _remove_from_index(self._by_string, string, acl)
         if acl.pattern == Pattern.PREFIXED:
             sizes = self._prefix_sizes[acl.resource]
             sizes[len(acl.name)] -= 1
@@ -128,30 +159,66 @@ class Acls:
         `acl_filter`."""
         acl_filter = asked if acl_filter is None else acl_filter
         assert acl_filter is not None, "matching needs a filter"
-        candidates: Iterable[Acl] = self._all
-        if (
-            acl_filter.name is not None
-            and acl_filter.resource != Resource.ANY
-            and acl_filter.pattern in (Pattern.LITERAL, Pattern.PREFIXED)
-        ):
-            # Most filters are about one name, and a request may have many of them.
-            candidates = self._by_name.get(
-                (acl_filter.resource, acl_filter.pattern, acl_filter.name), ()
-            )
-        return sorted(acl for acl in candidates if acl_filter.matches(acl))
+        return sorted(acl for acl in self._candidates(acl_filter) if acl_filter.matches(acl))
+
+    def _candidates(self, acl_filter: AclFilter) -> Iterable[Acl]:
+        """Return the ACLs whose name, principal and host may match a filter, in any order."""
+        strings = {"principal": acl_filter.principal, "host": acl_filter.host}
+        sets = [self._with(field, value) for field, value in strings.items() if value is not None]
+        name = acl_filter.name
+        if name is None:
+            return set.intersection(*sets) if sets else self._all
+        names = {name}
+        if acl_filter.pattern == Pattern.MATCH:
+            names.add(EVERYTHING)
+            names.update(name[:size] for sizes in self._prefix_sizes.values() for size in sizes)
+        return [acl for each in names for acl in self._with("name", each).intersection(*sets)]
+
+    def _with(self, field: str, value: str) -> set[Acl]:
+        return self._by_string.get((field, value), set())
 
     def for_resource(self, resource: Resource, name: str) -> list[Acl]:
         """Return the ACLs that apply to one resource, first the ACLs with its whole name."""
-        by_name = self._by_name
-        acls = list(by_name.get((resource, Pattern.LITERAL, name), ()))
-        for size in sorted(self._prefix_sizes.get(resource, ()), reverse=True):
-            if size <= len(name):
-                acls += by_name.get((resource, Pattern.PREFIXED, name[:size]), ())
-        if name != EVERYTHING:
-            acls += by_name.get((resource, Pattern.LITERAL, EVERYTHING), ())
+        acls: list[Acl] = []
+        for by_grantee in self._tables_for(resource, name):
+            acls += sorted(itertools.chain(*by_grantee.values()), key=self._all.__getitem__)
         return acls
 
     about = for_resource  # its old name
+
+    def for_subject(self, subject: AclSubject, resource: Resource, name: str) -> list[Acl]:
+        """Return those of `for_resource` that also apply to a client, in the same order."""
+        grantees = _grantees_matching(subject)
+        acls: list[Acl] = []
+        for by_grantee in self._tables_for(resource, name):
+            found = [acl for grantee in grantees for acl in by_grantee.get(grantee, ())]
+            acls += sorted(found, key=self._all.__getitem__)
+        return acls
+
+    def has_any_for(self, resource: Resource, name: str) -> bool:
+        """Whether any ACL applies to this resource."""
+        return bool(self._tables_for(resource, name))
+
+    def _tables_for(self, resource: Resource, name: str) -> list[dict[_Grantee, list[Acl]]]:
+        """Return the ACLs of the resource's whole name, of each of its prefixes from the longest
+        one on, and of all resources. Those without ACLs are left out."""
+        keys = [(resource, Pattern.LITERAL, name)]
+        for size in sorted(self._prefix_sizes.get(resource, ()), reverse=True):
+            if size <= len(name):
+                keys.append((resource, Pattern.PREFIXED, name[:size]))
+        if name != EVERYTHING:
+            keys.append((resource, Pattern.LITERAL, EVERYTHING))
+        return [self._by_resource[key] for key in keys if key in self._by_resource]
+
+
+def _remove_from_index(
+    index: dict[tuple[str, str], list[Acl]] | dict[tuple[str, str], set[Acl]],
+    key: tuple[str, str],
+    acl: Acl,
+) -> None:
+    index[key].remove(acl)
+    if not index[key]:
+        del index[key]
 
 
 class Authorizer:
@@ -198,19 +265,27 @@ class Authorizer:
     ) -> AuthorizationResult:
         if self.is_super_user(subject.user):
             return AuthorizationResult(True, is_super_user=True)
-        resource_acls = acls.for_resource(resource, name)
-        matching = [
-            acl
-            for acl in resource_acls
-            if subject.matches_acl(acl) and _covers_operation(acl, operation)
-        ]
-        for permission in (Permission.DENY, Permission.ALLOW):
-            for acl in matching:
-                if acl.permission == permission:
-                    return AuthorizationResult(permission == Permission.ALLOW, acl)
-        if not resource_acls:
+        acl = _deciding_acl(acls.for_subject(subject, resource, name), operation)
+        if acl is not None:
+            return AuthorizationResult(acl.permission == Permission.ALLOW, acl)
+        if not acls.has_any_for(resource, name):
             return AuthorizationResult(self._allows_without_acls, has_acls=False)
         return AuthorizationResult(False)
+
+    def allowed_operations(
+        self, acls: Acls, subject: AclSubject, resource: Resource, name: str
+    ) -> list[Operation]:
+        """Return all operations that `allows` allows on a resource, with one lookup of its ACLs."""
+        if self.is_super_user(subject.user) or (
+            self._allows_without_acls and not acls.has_any_for(resource, name)
+        ):
+            return list(OPERATIONS[resource])
+        matching = acls.for_subject(subject, resource, name)
+        return [
+            operation
+            for operation in OPERATIONS[resource]
+            if (acl := _deciding_acl(matching, operation)) and acl.permission == Permission.ALLOW
+        ]
 
     def allows_any(
         self, acls: Acls, subject: AclSubject, operation: Operation, resource: Resource
@@ -229,26 +304,36 @@ class Authorizer:
             and subject.matches_acl(acl)
             and acl.operation in (operation, Operation.ALL)
         ]
-        denied = [acl for acl in matching if acl.permission == Permission.DENY]
+        denies = Acls()
+        for acl in matching:
+            if acl.permission == Permission.DENY:
+                denies.add(acl)
         return any(
-            acl.permission == Permission.ALLOW and not _is_fully_denied(acl, denied)
+            acl.permission == Permission.ALLOW and not _is_fully_denied(acl, denies)
             for acl in matching
         )
 
 
-def _is_fully_denied(allow_acl: Acl, deny_acls: Iterable[Acl]) -> bool:
-    """Whether one of `deny_acls` applies to everything that `allow_acl` allows."""
+def _deciding_acl(matching: list[Acl], operation: Operation) -> Acl | None:
+    """Return the first of a client's ACLs that denies an operation, or else the first that allows
+    it."""
+    allowing = None
+    for acl in matching:
+        if _covers_operation(acl, operation):
+            if acl.permission == Permission.DENY:
+                return acl
+            allowing = allowing or acl
+    return allowing
+
+
+def _is_fully_denied(allow_acl: Acl, denies: Acls) -> bool:
+    """Whether one of `denies` applies to everything that `allow_acl` allows."""
+    deny_acls = denies.for_resource(allow_acl.resource, allow_acl.name)
     if allow_acl.is_about_all:
         return any(acl.is_about_all for acl in deny_acls)
-    for acl in deny_acls:
-        if acl.pattern == Pattern.PREFIXED:
-            if allow_acl.name.startswith(acl.name):
-                return True
-        elif acl.is_about_all or (
-            allow_acl.pattern == Pattern.LITERAL and acl.name == allow_acl.name
-        ):
-            return True
-    return False
+    if allow_acl.pattern == Pattern.PREFIXED:
+        return any(acl.is_about_all or acl.pattern == Pattern.PREFIXED for acl in deny_acls)
+    return bool(deny_acls)
 
 
 def _covers_operation(acl: Acl, operation: Operation) -> bool:

@@ -159,15 +159,18 @@ class RequestAuthorizer:
         self, call: Call, turn: Turn, check: AclCheck = READS_SHARED
     ) -> Callable[[str], bool]:
         """Return a function that tells whether the client has the permission `check` for a topic
-        with a given name. It checks the ACLs each time it is called, and reports denials."""
+        with a given name. It checks the ACLs each time it is called, and reports the first
+        `REPORTED_MAX` denied topics."""
         connection = call.connection
         if not connection.is_tcp or self._authorizer.is_super_user(connection.user):
             return lambda _: True
         client = self._client_authorization(connection)
+        reported: set[str] = set()
 
         def authorize_topic(name: str) -> bool:
             is_allowed = client.has_permission(check, name)
-            if not is_allowed:
+            if not is_allowed and name not in reported and len(reported) < REPORTED_MAX:
+                reported.add(name)
                 client.report_denial(self._failure_reporter, check, name, turn)
             return is_allowed
 

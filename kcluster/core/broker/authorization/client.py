@@ -9,7 +9,7 @@ from kcluster.basics.partitions import ZERO_TOPIC_ID
 from kcluster.core.broker.authorization.required_permissions import AclCheck
 from kcluster.core.metadata.acls import AclSubject, Authorizer
 from kcluster.core.metadata.image import GROUP_RESOURCE, TOPIC_RESOURCE
-from kcluster.wire.acl import CLUSTER_NAME, OPERATIONS, Operation, Resource
+from kcluster.wire.acl import CLUSTER_NAME, Operation, Resource
 from kcluster.wire.codec.message import Message, Struct
 from kcluster.wire.error_responses import name_of
 
@@ -98,7 +98,9 @@ class ClientAuthorization:
         """What the client may do with a resource, as a bit field over Kafka's codes (KIP-430)."""
         if resource == Resource.CLUSTER and not self.allows(Operation.DESCRIBE, resource, name):
             return 0
-        return sum(1 << op for op in OPERATIONS[resource] if self.allows(op, resource, name))
+        acls = self._state.image.acls
+        allowed = self._authorizer.allowed_operations(acls, self._client, resource, name)
+        return sum(1 << operation for operation in allowed)
 
     def resource_name(self, item: Any) -> str | None:
         """Return the name of the resource that an item refers to. A topic id is resolved to its

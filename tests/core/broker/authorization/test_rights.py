@@ -7,11 +7,13 @@ from collections.abc import Iterable
 from random import Random
 from types import SimpleNamespace
 from typing import Any
+from unittest import mock
 
 import pytest
 
 from kcluster.basics.partitions import ZERO_TOPIC_ID, TopicId
 from kcluster.basics.process_ids import COORDINATOR
+from kcluster.core.broker.authorization.authorizer import REPORTED_MAX
 from kcluster.core.broker.authorization.client import ClientAuthorization
 from kcluster.core.broker.authorization.required_permissions import NEEDS, SEES_TOPICS
 from kcluster.core.broker.fast_path import repeated_fetch, repeated_produce
@@ -207,6 +209,15 @@ def test_patterns_and_sessions_reach_all_topics_only_for_the_owner_and_super_use
     assert (may_describe is None or may_describe("orders")) == sees_all
     may_read = authorization.topic_filter(SimpleNamespace(connection=connection), broker.turn)
     assert may_read("orders") == sees_all
+
+
+def test_a_session_looks_for_the_causes_of_only_a_few_denials(broker: Member) -> None:
+    connection = broker.core.connections.get_or_create(1)
+    call = SimpleNamespace(connection=connection)
+    may_read = broker.core.context.authorization.topic_filter(call, broker.turn)
+    with mock.patch.object(ClientAuthorization, "report_denial") as report_denial:
+        assert not any(may_read(f"t{number // 2}") for number in range(100))
+    assert report_denial.call_count == REPORTED_MAX
 
 
 def test_all_rights_on_the_cluster_do_not_open_its_topics(stage: Stage, broker: Member) -> None:
