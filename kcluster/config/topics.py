@@ -374,11 +374,15 @@ def check_topic_config(
     return definition.parse(value)
 
 
+CONFLICTING_SETTINGS: Final = ("min.compaction.lag.ms", "max.compaction.lag.ms", REMOTE_STORAGE)
+"""The settings that `check_topic_conflicts` reads."""
+
+
 def check_topic_conflicts(values: Mapping[str, str]) -> None:
     """Check that the settings of a topic do not contradict each other (`LogConfig.validate`).
 
-    `values` has all settings, also those that the topic takes from the broker. Raises ApiError
-    INVALID_CONFIG."""
+    `values` has all `CONFLICTING_SETTINGS`, also those that the topic takes from the broker. Raises
+    ApiError INVALID_CONFIG."""
     min_lag_ms, max_lag_ms = (int(values[f"{name}.compaction.lag.ms"]) for name in ("min", "max"))
     if min_lag_ms > max_lag_ms:
         raise ApiError(

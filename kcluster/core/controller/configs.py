@@ -16,7 +16,7 @@ from kcluster.config.definition import ConfigKey
 from kcluster.config.dynamic_updates import check_broker_change
 from kcluster.config.groups import check_group_bounds, check_group_config
 from kcluster.config.releases import STORES_MIN_ISR, is_since
-from kcluster.config.topics import MIN_ISR, check_topic_conflicts
+from kcluster.config.topics import CONFLICTING_SETTINGS, MIN_ISR, check_topic_conflicts
 from kcluster.core.controller.decision import catch_api_error_into, invalid_request
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
@@ -106,7 +106,8 @@ def check_config(settings: Settings, resource: int, name: str, key: str, value: 
 def check_config_conflicts(settings: Settings, resource: int, overrides: Mapping[str, str]) -> None:
     """Check that the settings of a resource do not contradict each other. Raises ApiError."""
     if resource == TOPIC_RESOURCE:
-        check_topic_conflicts(settings.topic_values(overrides))
+        values = {name: settings.topic_value(name, overrides) for name in CONFLICTING_SETTINGS}
+        check_topic_conflicts(values)
     elif resource == GROUP_RESOURCE:
         check_group_bounds(overrides, settings.int)
 
@@ -189,7 +190,7 @@ def change_configs(
 
 
 # The numbers of config sources in the protocol (KIP-226).
-_TOPIC_CONFIG = 1
+TOPIC_CONFIG = 1
 """The value was set for the topic."""
 _DYNAMIC_DEFAULT = 3
 """A client has set the value for all brokers."""
@@ -199,20 +200,17 @@ _DEFAULT = 5
 """The value is the default of the setting."""
 
 
-def effective_topic_configs(
-    settings: Settings, overrides: dict[str, str]
-) -> list[tuple[str, str, int]]:
-    """Return (name, value, source) for each setting of a topic, sorted by name."""
+def default_topic_configs(settings: Settings) -> list[tuple[str, str, int]]:
+    """Return (name, value, source) for each setting of a topic that overrides none, sorted by
+    name."""
     configs = []
     for name, definition in sorted(settings.definitions.topics.items()):
-        if not definition.is_listed and name not in overrides:
+        if not definition.is_listed:
             continue
         source = _DEFAULT
-        if name in overrides:
-            source = _TOPIC_CONFIG
-        elif definition.synonym in settings.dynamic:
+        if definition.synonym in settings.dynamic:
             source = _DYNAMIC_DEFAULT
         elif any(synonym in settings.static for synonym in synonyms_of(definition.synonym)):
             source = _STATIC
-        configs.append((name, settings.topic_value(name, overrides), source))
+        configs.append((name, settings.topic_value(name, {}), source))
     return configs

@@ -109,7 +109,7 @@ def build_encoder(cls: type[Message], version: int) -> Encoder:
     """Generate the function that encodes this version of `cls`."""
     generator = _EncoderGenerator(version, version in flexible_versions(cls))
     source = generator.source
-    source.add_line("parts = []; out = []; w = out.append")
+    source.add_line("parts = []; out = []; w = out.append; shared = {}")
     generator.emit_struct(cls, "m", "w")
     generator.emit_fixed_fields("w")
     source.add_line("if out: parts.append(join(out))")
@@ -312,9 +312,25 @@ class _EncoderGenerator:
         with source.indented_block(f"for {item} in {name}:"):
             if isinstance(kind, WireType):
                 self._emit_value(kind, item, w, nullable=False)
+            elif kind.IS_SHARED:
+                self._emit_shared_struct(kind, item, w)
             else:
                 self.emit_struct(kind, item, w)
             self.emit_fixed_fields(w)
+
+    def _emit_shared_struct(self, cls: type[Struct], value: str, w: str) -> None:
+        """Write the code that encodes a struct at its first occurrence in a message, and repeats
+        those bytes at the others."""
+        source = self.source
+        encoded = source.fresh_name("e")
+        source.add_line(f"{encoded} = shared.get(id({value}))")
+        with source.indented_block(f"if {encoded} is None:"):
+            inner = source.fresh_name("w")
+            source.add_line(f"{encoded} = []; {inner} = {encoded}.append")
+            self.emit_struct(cls, value, inner)
+            self.emit_fixed_fields(inner)
+            source.add_line(f"{encoded} = shared[id({value})] = join({encoded})")
+        source.add_line(f"{w}({encoded})")
 
     def _emit_number_array(self, code: str, name: str, w: str) -> None:
         """Write the code for an array of numbers: its count, its elements and the values in `_run`

@@ -45,6 +45,8 @@ class CreateTopicsRequest(ApiMessage):
 
 
 class CreatableTopicConfigs(Struct):
+    IS_SHARED = True
+
     name: Annotated[String, versions("5+")] = ""
     value: Annotated[String | None, versions("5+", nullable="5+")] = ""
     read_only: Annotated[Bool, versions("5+")] = False

@@ -39,6 +39,8 @@ class DescribeConfigsSynonym(Struct):
 
 
 class DescribeConfigsResourceResult(Struct):
+    IS_SHARED = True
+
     name: Annotated[String, versions("0+")] = ""
     value: Annotated[String | None, versions("0+", nullable="0+")] = ""
     read_only: Annotated[Bool, versions("0+")] = False

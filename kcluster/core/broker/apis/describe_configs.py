@@ -13,7 +13,7 @@ type 16) always have Kafka's defaults, because they cannot be set. For the logge
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from kcluster.config import BROKER_SETTINGS, ConfigKey, ConfigType
@@ -57,6 +57,9 @@ GROUP_OVERRIDE: Final = 8
 Synonym = tuple[str, str, int]
 """(name, value, source): one level at which a value for a setting is set."""
 
+Descriptions = dict[str, DescribeConfigsResourceResult]
+"""The settings of one resource as the response has them, by their names."""
+
 
 class SettingEntry(NamedTuple):
     """A setting and its current value."""
@@ -74,34 +77,74 @@ def handle(
     # Each resource is described once, as in Kafka. Otherwise a small request that repeats a
     # resource would cause a huge response.
     resources = {(entry.resource_type, entry.resource_name): entry for entry in request.resources}
-    return DescribeConfigsResponse(
-        results=[_describe_resource(broker, request, resource) for resource in resources.values()]
-    )
+    describer = _ResourceDescriber(broker, request)
+    return DescribeConfigsResponse(results=list(map(describer.describe, resources.values())))
 
 
-def _describe_resource(
-    broker: BrokerContext, request: DescribeConfigsRequest, resource: DescribeConfigsResource
-) -> DescribeConfigsResult:
-    kind = resource.resource_type
-    name = resource.resource_name
-    result = DescribeConfigsResult(resource_type=kind, resource_name=name, error_message=None)
-    # An empty list of keys means all keys, like null. Some clients send it.
-    requested_keys = set(resource.configuration_keys or ())
-    try:
-        entries = _resource_entries(broker, kind, name)
-        for entry in sorted(entries, key=lambda entry: entry.definition.name):
-            if not requested_keys or entry.definition.name in requested_keys:
-                result.configs.append(_describe_setting(request, entry))
-    except ApiError as error:
-        result.error_code = error.code
-        result.error_message = error.message
-    return result
+class _ResourceDescriber:
+    """Describes the resources of one request. Topics share the descriptions of the settings that
+    they do not override, because a request may name thousands of them. So do groups."""
+
+    def __init__(self, broker: BrokerContext, request: DescribeConfigsRequest) -> None:
+        self._broker = broker
+        self._request = request
+        self._defaults: dict[int, Descriptions] = {}
+        """The settings of a resource without overrides, by its type."""
+
+    def describe(self, resource: DescribeConfigsResource) -> DescribeConfigsResult:
+        kind = resource.resource_type
+        name = resource.resource_name
+        result = DescribeConfigsResult(resource_type=kind, resource_name=name, error_message=None)
+        try:
+            described = self._describe_settings(kind, name)
+        except ApiError as error:
+            result.error_code = error.code
+            result.error_message = error.message
+            return result
+        # An empty list of keys means all keys, like null. Some clients send it.
+        requested_keys = resource.configuration_keys
+        keys = described.keys() & requested_keys if requested_keys else described
+        result.configs = [described[key] for key in sorted(keys)]
+        return result
+
+    def _describe_settings(self, kind: int, name: str) -> Descriptions:
+        broker = self._broker
+        definitions = broker.state.settings.definitions
+        if kind == TOPIC_RESOURCE:
+            _check_topic(broker, name)
+            return self._describe_with_overrides(kind, name, definitions.topics, _topic_entry)
+        if kind == GROUP_RESOURCE and definitions.groups:
+            if not name:
+                raise ApiError(ErrorCode.INVALID_REQUEST, "Group name must not be empty")
+            return self._describe_with_overrides(kind, name, definitions.groups, _group_entry)
+        return self._describe_entries(_other_entries(broker, kind, name))
+
+    def _describe_with_overrides(
+        self,
+        kind: int,
+        name: str,
+        definitions: Mapping[str, ConfigKey],
+        entry_of: Callable[[BrokerContext, ConfigKey, str | None], SettingEntry],
+    ) -> Descriptions:
+        broker = self._broker
+        if kind not in self._defaults:
+            self._defaults[kind] = self._describe_entries(
+                entry_of(broker, definition, None)
+                for definition in definitions.values()
+                if definition.is_listed
+            )
+        return self._defaults[kind] | self._describe_entries(
+            entry_of(broker, definitions[key], value)
+            for key, value in broker.state.image.config_overrides(kind, name).items()
+            if key in definitions
+        )
+
+    def _describe_entries(self, entries: Iterable[SettingEntry]) -> Descriptions:
+        return {entry.definition.name: _describe_setting(self._request, entry) for entry in entries}
 
 
-def _resource_entries(broker: BrokerContext, kind: int, name: str) -> Iterable[SettingEntry]:
-    if kind == TOPIC_RESOURCE:
-        _check_topic(broker, name)
-        return _topic_entries(broker, name)
+def _other_entries(broker: BrokerContext, kind: int, name: str) -> Iterable[SettingEntry]:
+    """Return the settings of a resource that is neither a topic nor a group. Raises ApiError."""
     if kind == BROKER_RESOURCE and not name:
         return _cluster_entries(broker)
     if kind == BROKER_RESOURCE:
@@ -110,10 +153,6 @@ def _resource_entries(broker: BrokerContext, kind: int, name: str) -> Iterable[S
     if kind == BROKER_LOGGER_RESOURCE:
         _check_broker(broker, name)
         return ()
-    if kind == GROUP_RESOURCE and broker.state.settings.definitions.groups:
-        if not name:
-            raise ApiError(ErrorCode.INVALID_REQUEST, "Group name must not be empty")
-        return _group_entries(broker, name)
     if kind == CLIENT_METRICS_RESOURCE:
         if not name:
             problem = "Client metrics subscription name must not be empty"
@@ -143,33 +182,29 @@ def _check_broker(broker: BrokerContext, name: str) -> None:
         raise ApiError(ErrorCode.INVALID_REQUEST, problem)
 
 
-def _topic_entries(broker: BrokerContext, topic: str) -> Iterator[SettingEntry]:
-    overrides = broker.state.image.config_overrides(TOPIC_RESOURCE, topic)
-    for name, definition in broker.state.settings.definitions.topics.items():
-        synonyms = broker_synonyms(broker, definition.synonym) if definition.synonym else []
-        value: str | None = broker.state.settings.topic_value(name, overrides)
-        if name in overrides:
-            value = _normalize_value(definition, overrides[name])
-            synonyms.insert(0, (name, value, TOPIC_OVERRIDE))
-        elif not definition.is_listed:
-            continue
-        yield SettingEntry(definition, synonyms, value)
+def _topic_entry(
+    broker: BrokerContext, definition: ConfigKey, override: str | None
+) -> SettingEntry:
+    name = definition.name
+    synonyms = broker_synonyms(broker, definition.synonym) if definition.synonym else []
+    if override is None:
+        return SettingEntry(definition, synonyms, broker.state.settings.topic_value(name, {}))
+    value = _normalize_value(definition, override)
+    return SettingEntry(definition, [(name, value, TOPIC_OVERRIDE), *synonyms], value)
 
 
-def _group_entries(broker: BrokerContext, group: str) -> Iterator[SettingEntry]:
-    overrides = broker.state.image.config_overrides(GROUP_RESOURCE, group)
-    for name, definition in broker.state.settings.definitions.groups.items():
-        default = definition.default or ""
-        synonyms = [(name, default, DEFAULT)]
-        if definition.synonym:
-            synonyms = broker_synonyms(broker, definition.synonym)
-            default = broker.state.settings.get_str(definition.synonym)
-        value = overrides.get(name, default)
-        if name in overrides:
-            synonyms.insert(0, (name, value, GROUP_OVERRIDE))
-        elif not definition.is_listed:
-            continue
-        yield SettingEntry(definition, synonyms, value)
+def _group_entry(
+    broker: BrokerContext, definition: ConfigKey, override: str | None
+) -> SettingEntry:
+    name = definition.name
+    default = definition.default or ""
+    synonyms = [(name, default, DEFAULT)]
+    if definition.synonym:
+        synonyms = broker_synonyms(broker, definition.synonym)
+        default = broker.state.settings.get_str(definition.synonym)
+    if override is None:
+        return SettingEntry(definition, synonyms, default)
+    return SettingEntry(definition, [(name, override, GROUP_OVERRIDE), *synonyms], override)
 
 
 def _cluster_entries(broker: BrokerContext) -> Iterator[SettingEntry]:

@@ -13,9 +13,10 @@ from collections import Counter
 from kcluster.basics.partitions import ZERO_TOPIC_ID
 from kcluster.config import Settings
 from kcluster.core.controller.configs import (
+    TOPIC_CONFIG,
     check_config,
     check_config_conflicts,
-    effective_topic_configs,
+    default_topic_configs,
 )
 from kcluster.core.controller.decision import invalid_request
 from kcluster.core.controller.placement import check_assignment, place_replicas
@@ -60,21 +61,21 @@ def decide(
 
 
 class ConfigResultCache:
-    """Builds the list of a new topic's settings for a CreateTopics response. Topics with equal
-    settings share one list, because a request may create thousands of topics."""
+    """Builds the list of a new topic's settings for a CreateTopics response. All topics share the
+    entries of the settings that they do not override, because a request may create thousands."""
 
     def __init__(self, settings: Settings) -> None:
-        self._settings = settings
-        self._made: dict[tuple[tuple[str, str], ...], list[CreatableTopicConfigs]] = {}
+        self._defaults = {
+            name: CreatableTopicConfigs(name=name, value=value, config_source=source)
+            for name, value, source in default_topic_configs(settings)
+        }
 
     def describe_configs(self, configs: dict[str, str]) -> list[CreatableTopicConfigs]:
-        key = tuple(sorted(configs.items()))
-        if key not in self._made:
-            self._made[key] = [
-                CreatableTopicConfigs(name=name, value=value, config_source=source)
-                for name, value, source in effective_topic_configs(self._settings, configs)
-            ]
-        return self._made[key]
+        entries = self._defaults | {
+            name: CreatableTopicConfigs(name=name, value=value, config_source=TOPIC_CONFIG)
+            for name, value in configs.items()
+        }
+        return [entries[name] for name in sorted(entries)]
 
 
 def _create_topic(
