@@ -25,7 +25,7 @@ last).
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from random import Random
 from typing import NamedTuple
@@ -75,9 +75,9 @@ class BrokerLoad:
 
     def __init__(self, partitions: Iterable[Sequence[int]] = ()) -> None:
         """Count `partitions`, which has the list of replicas of each partition."""
-        self.leaders: Counter[int] = Counter()
+        self.leaders: defaultdict[int, int] = defaultdict(int)
         """For each broker, the number of partitions whose preferred leader it is."""
-        self.replicas: Counter[int] = Counter()
+        self.replicas: defaultdict[int, int] = defaultdict(int)
         for replicas in partitions:
             self.add_partition(replicas)
 
@@ -217,7 +217,7 @@ class _ReplicaPlacer:
         """Return a partition's replicas: the leader, then candidates from the racks that have the
         fewest replicas so far."""
         replicas = [leader]
-        in_rack = Counter([self.racks[leader]])
+        in_rack = defaultdict(int, {self.racks[leader]: 1})
         while len(replicas) < replication_factor:
             next_one = min(candidates, key=lambda broker: in_rack[self.racks[broker]])
             candidates.remove(next_one)
