@@ -120,6 +120,11 @@ class Call(msgspec.Struct, eq=False):
         return any(modifier is not None for modifier in modifiers)
 
     @property
+    def is_response_recorded(self) -> bool:
+        """Whether `record_response` does anything for this request."""
+        return self.connection.is_tcp or self._connections.request_log is not None
+
+    @property
     def is_next_to_respond(self) -> bool:
         """Whether all earlier requests of the connection have their responses, so that the response
         to this request would be sent at once."""

@@ -55,15 +55,18 @@ def forward(forwards: RequestForwarder, call: Call, request: Message, turn: Turn
     version = call.header.api_version
     client_id = call.header.client_id
 
+    def decode_response(body: memoryview) -> Message:
+        # The controller's response needs no limit: each element has at least one byte.
+        return decode(APIS[key].response_class, body, version, max_objects=len(body))
+
     def on_controller_response(later_turn: Turn, error: int, body: memoryview | None) -> None:
         if body is None:
             call.respond(later_turn, error_response(key, request, error, _error_message(error)))
         elif call.needs_decoded_response:
-            call.respond(later_turn, decode(APIS[key].response_class, body, version))
+            call.respond(later_turn, decode_response(body))
         else:
-            # The controller's response needs no limit: each element has at least one byte.
-            response = decode(APIS[key].response_class, body, version, max_objects=len(body))
-            call.record_response(later_turn, response)
+            if call.is_response_recorded:
+                call.record_response(later_turn, decode_response(body))
             call.respond_encoded(later_turn, [bytes(body)])
 
     timeout_ms = min(getattr(request, "timeout_ms", UNTIMED_MS), LONGEST_MS)

@@ -39,7 +39,10 @@ def create_topics(
     """Have the controller create topics, and call `on_result` with its response in a later turn."""
 
     def on_response(later_turn: Turn, error: int, body: memoryview | None) -> None:
-        results = [] if body is None else decode(CreateTopicsResponse, body, VERSION).topics
+        results = []
+        if body is not None:
+            # With all settings of thousands of topics, the response exceeds the usual limit.
+            results = decode(CreateTopicsResponse, body, VERSION, max_objects=len(body)).topics
         on_result(later_turn, ErrorCode(error), results)
 
     request = encode(CreateTopicsRequest(topics=topics, timeout_ms=timeout_ms), VERSION)

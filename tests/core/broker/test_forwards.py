@@ -3,22 +3,27 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest import mock
 
 import pytest
 
-from kcluster.basics.limits import Limits
+from kcluster.basics.limits import LIMITS, Limits
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core.broker import forwarding
 from kcluster.core.broker.forwarding import OVERDUE_MS
+from kcluster.core.metadata import records as r
+from kcluster.core.metadata.quotas import PRODUCER_BYTE_RATE, entity_of
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import Message, encode
 from kcluster.wire.messages.create_topics import (
     CreatableTopic,
+    CreatableTopicConfigs,
     CreatableTopicResult,
     CreateTopicsRequest,
     CreateTopicsResponse,
 )
+from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 from tests.support.core.broker.stage import Member, Stage
 from tests.support.core.controller.changes import CHANGES
 
@@ -125,3 +130,39 @@ def parts(value: Any) -> list[Any]:
     if isinstance(value, list):
         return value
     return [getattr(value, name) for name in getattr(value, "__struct_fields__", ())]
+
+
+def respond_with_many_settings(member: Member) -> bytes:
+    """Respond to a forwarded CreateTopics with as many settings as thousands of topics have."""
+    [forward] = member.heard(bus.Forward)
+    configs = [CreatableTopicConfigs()] * LIMITS.decode_objects
+    result = CreatableTopicResult("new", error_code=ErrorCode.POLICY_VIOLATION, configs=configs)
+    body = encode(CreateTopicsResponse(topics=[result]), 7)
+    member.hears(COORDINATOR, bus.Forwarded(forward.correlation), body)
+    return body
+
+
+def test_a_large_response_is_passed_on_to_a_client_with_a_quota() -> None:
+    stage = Stage(1)
+    stage.dictate(r.QuotaChanged(entity_of(client_id=None), PRODUCER_BYTE_RATE, 1e6))
+    member = stage[1]
+    member.asks(CreateTopicsRequest(topics=[CreatableTopic(name="new")], timeout_ms=1000), 7)
+    body = respond_with_many_settings(member)
+    [reply] = member.replies
+    assert bytes(reply.parts[0]).endswith(body)
+
+
+def test_a_broker_reads_a_large_response_to_its_own_creation_of_topics() -> None:
+    member = Stage(1)[1]
+    member.asks(MetadataRequest(topics=[MetadataRequestTopic(name="new")]), 9)
+    respond_with_many_settings(member)
+    assert member.answer().topics[0].error_code == ErrorCode.POLICY_VIOLATION
+
+
+def test_a_response_for_a_client_on_the_bus_is_passed_on_without_decoding() -> None:
+    member = Stage(1)[1]
+    member.asks(CreateTopicsRequest(topics=[CreatableTopic(name="new")]), 7, connection=-9)
+    with mock.patch.object(forwarding, "decode") as decode:
+        respond_with_many_settings(member)
+    decode.assert_not_called()
+    assert len(member.heard(bus.KafkaResponse)) == 1
