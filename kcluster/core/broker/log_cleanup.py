@@ -35,7 +35,8 @@ def clean_up(
     turn: Turn,
 ) -> CleanedUp:
     if message.topics:
-        replicas = [replica for tp, replica in state.replicas.items() if tp.topic in message.topics]
+        topics = set(message.topics)
+        replicas = [replica for tp, replica in state.replicas.items() if tp.topic in topics]
     else:
         replicas = [
             replica for tp, replica in state.replicas.items() if tp.topic not in INTERNAL_TOPICS

@@ -15,6 +15,7 @@ from tests.support.core.broker.compacting import (
 )
 from tests.support.core.broker.stage import Stage, produce
 from tests.support.core.broker.trimming import filled
+from tests.support.core.broker.wide_topic import empty_wide_stage
 
 CLIENT = -3
 DAY_MS = 86_400_000
@@ -103,3 +104,20 @@ def test_a_log_is_compacted_without_waiting_for_the_next_check() -> None:
     log = clean(stage)
     assert log is not None
     assert (log.is_done, log.compactions, log.compacted) == (True, 1, (18, 2))
+
+
+def test_a_request_is_not_searched_for_the_topic_of_each_replica() -> None:
+    comparisons = 0
+
+    class Name(str):
+        __hash__ = str.__hash__
+
+        def __eq__(self, other: object) -> bool:
+            nonlocal comparisons
+            comparisons += 1
+            return super().__eq__(other)
+
+    stage = empty_wide_stage(brokers=1, partitions=20)
+    stage[1].hears(CLIENT, CleanUp(5, [Name(f"other-{n}") for n in range(20)]), epoch=0)
+    assert stage[1].heard(CleanedUp) == [CleanedUp(5, [])]
+    assert comparisons <= 20
