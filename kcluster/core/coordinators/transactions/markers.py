@@ -37,6 +37,10 @@ from kcluster.wire.messages.write_txn_markers import (
 REQUESTS_MAX: Final = 500
 """How many requests of one shard may be without a response. Further transactions wait."""
 
+PARTITIONS_PER_REQUEST: Final = 1000
+"""A leader writes all markers of a request in one turn. So it gets those of further partitions only
+when it has responded (INV-21)."""
+
 RETRY_MS: Final = 100
 """How long a partition without a marker waits for the next attempt."""
 
@@ -53,7 +57,8 @@ class DecidedTransaction(msgspec.Struct, eq=False):
     transaction: TransactionMetadata
     unsent: set[TopicPartition]
     sent: set[TopicPartition] = set()
-    """The partitions in requests that have no response yet."""
+    """The partitions in requests that have no response yet, and those that wait for such a
+    response."""
     ahead: set[TopicPartition] = set()
     """The partitions that have refused the producer epoch of the transaction."""
 
@@ -128,8 +133,14 @@ class MarkerSender(msgspec.Struct, eq=False, dict=True):
     def _send_request(
         self, turn: Turn, decided: DecidedTransaction, leader: int, partitions: list[TopicPartition]
     ) -> None:
+        first = partitions[:PARTITIONS_PER_REQUEST]
+        rest = partitions[PARTITIONS_PER_REQUEST:]
+
         def on_response(later_turn: Turn, response: WriteTxnMarkersResponse | None) -> None:
-            self._handle_response(later_turn, decided, partitions, response)
+            continues = bool(rest) and response is not None and not self._is_closed
+            if continues:
+                self._send_request(later_turn, decided, leader, rest)
+            self._handle_response(later_turn, decided, first if continues else partitions, response)
 
         decided.unsent.difference_update(partitions)
         decided.sent.update(partitions)
@@ -142,7 +153,7 @@ class MarkerSender(msgspec.Struct, eq=False, dict=True):
             transaction_result=transaction.state is State.PREPARE_COMMIT and not is_ahead,
             topics=[
                 WritableTxnMarkerTopic(name=topic, partition_indexes=indexes)
-                for topic, indexes in partitions_by_topic(partitions).items()
+                for topic, indexes in partitions_by_topic(first).items()
             ],
             coordinator_epoch=self._coordinator_epoch,
             transaction_version=transaction.version,
