@@ -124,9 +124,14 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
         if self._state.broker_epoch < 0:
             return
         self._nonce += 1
-        broker_epoch = self._state.broker_epoch
-        applied = self._state.applied_offset
-        turn.send(COORDINATOR, Heartbeat(broker_epoch, applied, self._nonce, self.wants_shutdown))
+        heartbeat = Heartbeat(
+            broker_epoch=self._state.broker_epoch,
+            metadata_offset=self._state.applied_offset,
+            nonce=self._nonce,
+            wants_shutdown=self.wants_shutdown,
+            received_offset=self._state.image.next_offset,
+        )
+        turn.send(COORDINATOR, heartbeat)
 
     def on_process_stall(self, turn: Turn) -> None:
         """Stop serving clients until the controller has responded to a new heartbeat, because this

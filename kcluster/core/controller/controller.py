@@ -322,7 +322,7 @@ class ControllerCore:
         self._reply_to_heartbeat(session, must_report)
         for waiting in self.brokers.sessions_ready_to_stop():
             self._reply_to_heartbeat(waiting, needs_log_ends=False)
-        self.outbox.send_missing_metadata(session, turn)
+        self.outbox.send_missing_metadata(session, message, turn)
         self._maybe_finish_startup(turn)
 
     def _reply_to_heartbeat(self, session: BrokerSession, needs_log_ends: bool) -> None:

@@ -97,12 +97,16 @@ class ControllerOutbox:
         self._send_applied_responses(turn)
         return is_more
 
-    def send_missing_metadata(self, session: BrokerSession, turn: Turn) -> None:
-        """Send a broker the changes that it lacks according to its heartbeat."""
-        if session.sent < 0 or session.applied >= self.log.committed_offset:
+    def send_missing_metadata(
+        self, session: BrokerSession, heartbeat: bus.Heartbeat, turn: Turn
+    ) -> None:
+        """Send a broker the changes that it lacks according to its heartbeat. It does not lack
+        those that it is still applying."""
+        received = max(session.applied, heartbeat.received_offset)
+        if session.sent < 0 or received >= self.log.committed_offset:
             return
-        if turn.now_ms - session.sent_ms >= RESEND_AFTER_MS or session.sent < session.applied:
-            self._send_delta(session, session.applied, turn)
+        if turn.now_ms - session.sent_ms >= RESEND_AFTER_MS or session.sent < received:
+            self._send_delta(session, received, turn)
 
     def _release_response(self, uncommitted: UncommittedResponse, turn: Turn) -> None:
         message = uncommitted.message

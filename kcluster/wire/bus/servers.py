@@ -246,6 +246,9 @@ class Heartbeat(msgspec.Struct, frozen=True, tag=True):
     """The reply has the same number. A broker that was paused trusts only the reply to a heartbeat
     that it has sent afterwards (INV-19)."""
     wants_shutdown: bool = False
+    received_offset: int = -1
+    """The end (exclusive) of the metadata that this broker has received. It is above
+    `metadata_offset` while the broker applies a large change."""
 
 
 class StillRunning(msgspec.Struct, frozen=True, tag=True):

@@ -58,7 +58,9 @@ def test_a_thousand_partitions_are_created_over_many_turns() -> None:
     assert write(stage, 0) == ErrorCode.NONE
     assert write(stage, MANY - 1) == ErrorCode.NOT_LEADER_OR_FOLLOWER
     # The controller relies on the offset that a broker reports as applied.
-    assert {heartbeat.metadata_offset for heartbeat in stage[1].heard(bus.Heartbeat)} == {before}
+    heartbeats = stage[1].heard(bus.Heartbeat)
+    assert {heartbeat.metadata_offset for heartbeat in heartbeats} == {before}
+    assert {heartbeat.received_offset for heartbeat in heartbeats} == {stage.offset}
     stage.wait(0)
     assert len(directories(stage)) == MANY
     assert write(stage, MANY - 1) == ErrorCode.NONE

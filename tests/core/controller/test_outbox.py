@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kcluster.basics.process_ids import SUPERVISOR
+from kcluster.core.controller.outbox import RESEND_AFTER_MS
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import OutgoingMessage
 from kcluster.wire.bus import monitoring
@@ -45,3 +46,20 @@ def test_a_registered_broker_gets_only_synced_changes() -> None:
 
 def test_a_command_gets_only_synced_metadata() -> None:
     assert registered_brokers(sent_between_two_syncs(monitoring.Image)) == [1, 2]
+
+
+def test_a_broker_gets_changes_again_only_if_it_has_not_received_them() -> None:
+    playbook = Playbook()
+    playbook.join(1)
+    applied = playbook.core.log.committed_offset
+    playbook.make_topic("t", [1])
+    committed = playbook.core.log.committed_offset
+
+    def changes_after_heartbeat(received: int) -> list[bus.Message]:
+        playbook.now_ms += RESEND_AFTER_MS
+        heartbeat = bus.Heartbeat(playbook.epochs[1], applied, received_offset=received)
+        messages = [send.message for send in playbook.receive(1, heartbeat)]
+        return [message for message in messages if isinstance(message, bus.MetadataDelta)]
+
+    assert changes_after_heartbeat(committed) == []
+    assert changes_after_heartbeat(applied) == [bus.MetadataDelta(applied, committed)]
