@@ -6,6 +6,7 @@ the group and stores its state there. Begin with `shard.py`, which has the group
     shard, table                     the groups of one partition, and how they are found
     sessions, settings               sessions of members; settings
     group, joining, rebalance        groups of the classic protocol (KIP-62)
+    subscribers                      which members subscribe to each topic
     offsets, commits, records        committed offsets; the records of groups and offsets
     rebalance_tracking, rebalance_tracing
                                      traces that explain a rebalance

@@ -11,7 +11,6 @@ import pytest
 
 from kcluster.basics.partitions import TopicId
 from kcluster.config.startup_settings import parse_settings
-from kcluster.core.coordinators.groups.share.assignor import assign_partitions
 from kcluster.core.metadata import records as r
 from kcluster.core.traces import MemberChangeKind, ShareGroupChanged
 from kcluster.errors import ErrorCode
@@ -25,6 +24,7 @@ from kcluster.wire.messages.share_group_describe import ShareGroupDescribeReques
 from tests.support.core.broker.groups_stage import commit, errors_of, join
 from tests.support.core.broker.heartbeats import beat as consumer_beat
 from tests.support.core.broker.shares.stage import ACCEPT, ORDERS, STATE_ID, Queue, acquired, beat
+from tests.support.core.coordinators.groups.assigning import assign_share_partitions
 
 
 def partitions(answer: Any) -> list[int]:
@@ -57,7 +57,7 @@ def offsets(queue: Queue) -> list[tuple[int, int]]:
 @pytest.mark.parametrize("count", [1, 3, 8])
 def test_each_member_and_each_partition_is_assigned_evenly(members: int, count: int) -> None:
     parts = [(ORDERS, index) for index in range(count)]
-    target = assign_partitions({str(id): {ORDERS} for id in range(members)}, parts)
+    target = assign_share_partitions({str(id): {ORDERS} for id in range(members)}, parts)
     sizes = [len(assignment) for assignment in target.values()]
     assert 1 <= min(sizes) >= max(sizes) - 1
     readers = Counter(part for assignment in target.values() for part in assignment)
@@ -67,7 +67,7 @@ def test_each_member_and_each_partition_is_assigned_evenly(members: int, count: 
 def test_a_member_gets_only_topics_that_it_subscribes_to() -> None:
     other = TopicId(b"o" * 16)
     unread = TopicId(b"u" * 16)
-    target = assign_partitions(
+    target = assign_share_partitions(
         {"a": {ORDERS}, "b": {ORDERS, other}}, [(ORDERS, 0), (other, 0), (unread, 0)]
     )
     assert target == {"a": {(ORDERS, 0)}, "b": {(ORDERS, 0), (other, 0)}}

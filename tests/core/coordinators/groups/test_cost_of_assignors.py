@@ -8,14 +8,14 @@ from __future__ import annotations
 import pytest
 
 from kcluster.basics.partitions import TopicId
-from kcluster.core.coordinators.groups.consumer.assignors import (
-    RANGE,
-    UNIFORM,
-    MemberSpec,
-    assign_partitions,
-)
+from kcluster.core.coordinators.groups.consumer.assignors import RANGE, UNIFORM
 from kcluster.core.coordinators.groups.share import assignor as share_assignor
 from kcluster.core.coordinators.groups.streams.assignor import assign_tasks
+from tests.support.core.coordinators.groups.assigning import (
+    SubscribedMember,
+    assign_partitions,
+    assign_share_partitions,
+)
 from tests.support.line_count import lines_run
 
 
@@ -29,9 +29,9 @@ def cost_of_joining(*, members: int, topics: int, partitions_per_topic: int) -> 
     extra, *shared = topic_ids(topics + 1)
     counts = {extra: 1} | dict.fromkeys(shared, partitions_per_topic)
     had = frozenset((topic, index) for topic in shared for index in range(partitions_per_topic))
-    specs = {"first": MemberSpec(frozenset(shared), None, had)}
+    specs = {"first": SubscribedMember(frozenset(shared), None, had)}
     for number in range(1, members):
-        specs[f"m{number}"] = MemberSpec(frozenset(counts), None, frozenset())
+        specs[f"m{number}"] = SubscribedMember(frozenset(counts), None, frozenset())
     return lines_run(lambda: assign_partitions(UNIFORM, specs, counts))
 
 
@@ -56,8 +56,8 @@ def test_members_cost_nothing_for_topics_that_they_do_not_subscribe_to(assignor:
         subscriptions = {f"m{n}": frozenset(topics[n::members]) for n in range(members)}
         if assignor == share_assignor.SIMPLE:
             partitions = [(topic, 0) for topic in topics]
-            return lines_run(lambda: share_assignor.assign_partitions(subscriptions, partitions))
-        specs = {id: MemberSpec(ids, None, frozenset()) for id, ids in subscriptions.items()}
+            return lines_run(lambda: assign_share_partitions(subscriptions, partitions))
+        specs = {id: SubscribedMember(ids, None, frozenset()) for id, ids in subscriptions.items()}
         return lines_run(lambda: assign_partitions(assignor, specs, dict.fromkeys(topics, 1)))
 
     assert cost(members=40) < 1.2 * cost(members=4)

@@ -12,7 +12,6 @@ equal and unequal subscriptions) and RangeAssignor.
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections import defaultdict
 from collections.abc import Collection, Mapping
 from itertools import islice
 from typing import Final
@@ -21,6 +20,7 @@ import msgspec
 
 from kcluster.basics.partitions import TopicId
 from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
+from kcluster.core.coordinators.groups.subscribers import Subscribers
 
 UNIFORM: Final = "uniform"
 RANGE: Final = "range"
@@ -33,7 +33,6 @@ halves the differences."""
 class MemberSpec(msgspec.Struct, frozen=True):
     """The properties of a member that an assignor uses."""
 
-    topics: frozenset[TopicId]
     instance_id: str | None
     had: frozenset[TopicIdPartition]
     """The member's previous target assignment."""
@@ -44,49 +43,38 @@ TargetAssignment = dict[str, frozenset[TopicIdPartition]]
 
 
 def assign_partitions(
-    assignor: str, members: Mapping[str, MemberSpec], partitions: Mapping[TopicId, int]
+    assignor: str,
+    members: Mapping[str, MemberSpec],
+    subscribers: Subscribers,
+    partitions: Mapping[TopicId, int],
 ) -> TargetAssignment:
     """Compute the new target assignment of a group. `partitions` has the number of partitions of
-    each existing topic that a member subscribes to."""
+    each topic in `subscribers`."""
     if not members:
         return {}
     if assignor == RANGE:
-        return _assign_ranges(members, partitions)
-    subscriptions = {spec.topics for spec in members.values()}
-    if len(subscriptions) == 1:
-        return _assign_homogeneous(members, partitions)
-    return _assign_heterogeneous(members, partitions)
-
-
-def subscribers_by_topic(
-    subscriptions: Mapping[str, Collection[TopicId]],
-) -> dict[TopicId, list[str]]:
-    """Return the members that subscribe to each topic, in the order of `subscriptions`. A topic
-    without subscribers is left out."""
-    subscribers: defaultdict[TopicId, list[str]] = defaultdict(list)
-    for member, topics in subscriptions.items():
-        for topic in topics:
-            subscribers[topic].append(member)
-    return dict(subscribers)
+        return _assign_ranges(members, subscribers, partitions)
+    if all(len(ids) == len(members) for ids in subscribers.values()):
+        return _assign_homogeneous(members, subscribers, partitions)
+    return _assign_heterogeneous(members, subscribers, partitions)
 
 
 # --- range --------------------------------------------------------------------------------
 
 
 def _assign_ranges(
-    members: Mapping[str, MemberSpec], partitions: Mapping[TopicId, int]
+    members: Mapping[str, MemberSpec], subscribers: Subscribers, partitions: Mapping[TopicId, int]
 ) -> TargetAssignment:
     targets: dict[str, set[TopicIdPartition]] = {id: set() for id in members}
     # Static members come first, because their order stays the same when they restart.
     ranks = {id: (spec.instance_id is None, spec.instance_id or id) for id, spec in members.items()}
     order = sorted(members, key=lambda member: ranks[member])
-    subscriptions = {id: members[id].topics for id in order}
-    for topic, subscribers in subscribers_by_topic(subscriptions).items():
-        count = partitions.get(topic, 0)
-        quota, extra = divmod(count, len(subscribers))
+    for topic, ids in subscribers.items():
+        count = partitions[topic]
+        quota, extra = divmod(count, len(ids))
         begin = 0
         # If the topic has fewer partitions than subscribers, the last subscribers get none.
-        for index, id in enumerate(subscribers[:count]):
+        for index, id in enumerate(islice(filter(ids.__contains__, order), count)):
             end = begin + quota + (index < extra)
             targets[id].update((topic, partition) for partition in range(begin, end))
             begin = end
@@ -97,21 +85,24 @@ def _assign_ranges(
 
 
 def _retainable_partitions(
-    spec: MemberSpec, partitions: Mapping[TopicId, int]
+    id: str, spec: MemberSpec, subscribers: Subscribers, partitions: Mapping[TopicId, int]
 ) -> set[TopicIdPartition]:
     """Return the previous partitions that the member still subscribes to, and that still exist."""
     return {
         (topic, partition)
         for topic, partition in spec.had
-        if topic in spec.topics and partition < partitions.get(topic, 0)
+        if id in subscribers.get(topic, ()) and partition < partitions[topic]
     }
 
 
 def _assign_homogeneous(
-    members: Mapping[str, MemberSpec], partitions: Mapping[TopicId, int]
+    members: Mapping[str, MemberSpec], subscribers: Subscribers, partitions: Mapping[TopicId, int]
 ) -> TargetAssignment:
     """Compute the uniform assignment for members that all subscribe to the same topics."""
-    targets = {id: _retainable_partitions(spec, partitions) for id, spec in sorted(members.items())}
+    targets = {
+        id: _retainable_partitions(id, spec, subscribers, partitions)
+        for id, spec in sorted(members.items())
+    }
     quota, extra = divmod(sum(partitions.values()), len(members))
     taken_partitions: set[TopicIdPartition] = set()
     room: dict[str, int] = {}
@@ -134,20 +125,18 @@ def _assign_homogeneous(
 
 
 def _assign_heterogeneous(
-    members: Mapping[str, MemberSpec], partitions: Mapping[TopicId, int]
+    members: Mapping[str, MemberSpec], subscribers: Subscribers, partitions: Mapping[TopicId, int]
 ) -> TargetAssignment:
     """Compute the uniform assignment for members whose subscriptions differ."""
-    subscribers = subscribers_by_topic({id: spec.topics for id, spec in members.items()})
     retained: dict[str, set[TopicIdPartition]] = {}
     taken_partitions: set[TopicIdPartition] = set()
     for id, spec in sorted(members.items()):
-        retained[id] = _retainable_partitions(spec, partitions) - taken_partitions
+        retained[id] = _retainable_partitions(id, spec, subscribers, partitions) - taken_partitions
         taken_partitions |= retained[id]
     placement = _PartitionPlacement(subscribers, retained)
     # Begin with the topics that have the most partitions for each subscriber.
     topics = sorted(
-        (topic for topic in partitions if topic in subscribers),
-        key=lambda topic: (-partitions[topic] / len(subscribers[topic]), topic),
+        subscribers, key=lambda topic: (-partitions[topic] / len(subscribers[topic]), topic)
     )
     for topic in topics:
         for index in range(partitions[topic]):
@@ -168,12 +157,10 @@ class _PartitionPlacement:
     on the number of partitions."""
 
     def __init__(
-        self,
-        subscribers: Mapping[TopicId, Collection[str]],
-        retained: Mapping[str, Collection[TopicIdPartition]],
+        self, subscribers: Subscribers, retained: Mapping[str, Collection[TopicIdPartition]]
     ) -> None:
         """`retained` has every member, with the partitions that it begins with."""
-        self._subscribers = {topic: frozenset(ids) for topic, ids in subscribers.items()}
+        self._subscribers = subscribers
         self._ranks = {id: (len(parts), id) for id, parts in retained.items()}
         """The load of each member, and its id, which decides between equal loads."""
         self._members = sorted(retained, key=self._ranks.__getitem__)

@@ -35,6 +35,7 @@ from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, To
 from kcluster.core.coordinators.groups.consumer.reconcile import reconcile
 from kcluster.core.coordinators.groups.offsets import GroupOffsetStore, OffsetExpiryRule
 from kcluster.core.coordinators.groups.rebalance_tracking import RebalanceTracker
+from kcluster.core.coordinators.groups.subscribers import SubscriberIndex, Subscribers, TopicNames
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.consumer_protocol import PROTOCOL_TYPE
@@ -153,6 +154,7 @@ class ConsumerGroup:
 
         When that record is committed, clients may see the state of the group."""
         self.is_dead = False
+        self._subscriber_index = SubscriberIndex()
 
     def __repr__(self) -> str:
         return f"ConsumerGroup({self.id}, {self.state.value}, epoch {self.epoch})"
@@ -223,13 +225,22 @@ class ConsumerGroup:
             raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, text)
         return member
 
-    def topics_of(self, member: ConsumerMember) -> Iterable[str]:
-        """Return the topics that a member subscribes to, by name or by pattern."""
+    def topics_of(self, member: ConsumerMember) -> TopicNames:
+        """Return the topics that a member subscribes to, by name or by pattern.
+
+        A topic to which it subscribes in both ways occurs twice."""
         resolved = self.stored_state.patterns.get(member.pattern) if member.pattern else None
-        return {*member.topics, *(resolved.topics if resolved is not None else ())}
+        return member.topics if resolved is None else member.topics + resolved.topics
 
     def subscribed_topics(self) -> set[str]:
-        return {topic for member in self.members.values() for topic in self.topics_of(member)}
+        return set(self._subscriber_index.subscribers_by_name(self._subscriptions()))
+
+    def subscribers(self, image: ClusterImage) -> Subscribers:
+        """Return the members that subscribe to each existing topic."""
+        return self._subscriber_index.subscribers_by_id(self._subscriptions(), image)
+
+    def _subscriptions(self) -> dict[str, TopicNames]:
+        return {id: self.topics_of(member) for id, member in self.members.items()}
 
     def watched_topics(self) -> Collection[str]:
         """Return the topics on whose partitions the target assignment depends."""

@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from kcluster.basics.limits import LIMITS
-from kcluster.basics.partitions import TopicId
 from kcluster.core import traces
 from kcluster.core.coordinators.groups.consumer import (
     conversion,
@@ -243,16 +242,15 @@ def _compute_target(update: GroupUpdate, turn: Turn) -> None:
     """Compute the target assignment for the group's epoch."""
     group = update.group
     image = update.table.image()
-    members: dict[str, MemberSpec] = {}
-    counts: dict[TopicId, int] = {}
-    for member in group.members.values():
-        topics = [image.topics[name] for name in group.topics_of(member) if name in image.topics]
-        counts.update((TopicId(topic.id), len(topic.partitions)) for topic in topics)
-        topic_ids = frozenset(TopicId(topic.id) for topic in topics)
-        previous = group.stored_state.target.get(member.id, frozenset())
-        members[member.id] = MemberSpec(topic_ids, member.instance_id, previous)
+    previous = group.stored_state.target
+    members = {
+        id: MemberSpec(member.instance_id, previous.get(id, frozenset()))
+        for id, member in group.members.items()
+    }
+    subscribers = group.subscribers(image)
+    counts = {id: len(image.topics[image.topic_names[id]].partitions) for id in subscribers}
     assignor = group.preferred_assignor(update.table.settings.consumer_assignors)
-    target = assign_partitions(assignor, members, dict(sorted(counts.items())))
+    target = assign_partitions(assignor, members, subscribers, counts)
     set_target(update, target, assignor, turn)
 
 

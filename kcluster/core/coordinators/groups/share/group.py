@@ -19,6 +19,7 @@ from kcluster.core.coordinators.groups.consumer.records import (
     flatten_partitions,
     partitions_by_topic,
 )
+from kcluster.core.coordinators.groups.subscribers import SubscriberIndex
 from kcluster.wire.records import share_group_records as wire
 from kcluster.wire.records.consumer_group_records import TopicPartition
 from kcluster.wire.records.group_records import Key, Value
@@ -72,6 +73,7 @@ class ShareGroup:
 
         # The following fields are not stored.
         self.heard: dict[str, LastHeartbeat] = {}
+        self.subscriber_index = SubscriberIndex()
         self.is_stale = True
         """Whether topics or `states` may have changed since the last assignment."""
         self.written_end = 0

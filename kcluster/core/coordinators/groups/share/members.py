@@ -17,7 +17,6 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.group_members import member_name
-from kcluster.basics.partitions import TopicId
 from kcluster.core import traces
 from kcluster.core.coordinators.groups.consumer.member import JOINS, LEAVES, TopicIdPartition
 from kcluster.core.coordinators.groups.consumer.records import Entry, partitions_by_topic
@@ -193,20 +192,21 @@ def _reassign_partitions(
     `change` is what the member has done, if anything. Raises ApiError."""
     image = table.broker.image
     existing_member = group.members.get(member_id)
-    subscriptions = {}
-    for id, member in {**group.members, member_id: subscription}.items():
-        if member is not None:
-            names = (name for name in member.subscribed_topic_names if name in image.topics)
-            subscriptions[id] = {TopicId(image.topics[name].id) for name in names}
+    subscriptions = {
+        id: tuple(member.subscribed_topic_names)
+        for id, member in {**group.members, member_id: subscription}.items()
+        if member is not None
+    }
+    subscribers = group.subscriber_index.subscribers_by_id(subscriptions, image)
     entries = (
         [group.member_entry(member_id, subscription)] if subscription != existing_member else []
     )
-    new_target = assign_partitions(subscriptions, group.states.initialized)
+    new_target = assign_partitions(subscriptions, subscribers, group.states.initialized)
     target_entries = _target_entries(group, new_target)
     if target_entries or change:
         first_epoch = table.broker.settings_of(group.id).first_epoch
         entries += [*target_entries, group.next_epoch_entry(at_least=first_epoch)]
-    missing = offsets.partitions_of(image, set().union(*subscriptions.values()))
+    missing = offsets.partitions_of(image, subscribers)
     missing -= group.states.initialized
     initializes = bool(missing) and not group.states.is_changing
     if initializes:

@@ -7,14 +7,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kcluster.basics.partitions import TopicId
-from kcluster.core.coordinators.groups.consumer.assignors import (
-    RANGE,
-    UNIFORM,
-    MemberSpec,
-    TargetAssignment,
-    assign_partitions,
-)
+from kcluster.core.coordinators.groups.consumer.assignors import RANGE, UNIFORM, TargetAssignment
 from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
+from tests.support.core.coordinators.groups.assigning import SubscribedMember, assign_partitions
 
 T = TopicId(b"t" * 16)
 U = TopicId(b"u" * 16)
@@ -22,8 +17,10 @@ U = TopicId(b"u" * 16)
 
 def spec(
     *topics: TopicId, previous: TargetAssignment | None = None, id: str = "", instance: str = ""
-) -> MemberSpec:
-    return MemberSpec(frozenset(topics), instance or None, (previous or {}).get(id, frozenset()))
+) -> SubscribedMember:
+    return SubscribedMember(
+        frozenset(topics), instance or None, (previous or {}).get(id, frozenset())
+    )
 
 
 def sizes(target: TargetAssignment) -> dict[str, int]:
@@ -100,7 +97,9 @@ def assigned(
     previous: TargetAssignment,
 ) -> TargetAssignment:
     member_specs = {
-        id: MemberSpec(frozenset(topics & partitions.keys()), None, previous.get(id, frozenset()))
+        id: SubscribedMember(
+            frozenset(topics & partitions.keys()), None, previous.get(id, frozenset())
+        )
         for id, topics in subscriptions.items()
     }
     subscribed = {topic for spec in member_specs.values() for topic in spec.topics}
