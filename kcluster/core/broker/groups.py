@@ -1,9 +1,9 @@
 """The groups that this broker coordinates. It leads their partitions of `__consumer_offsets`.
 
-Requests reach the shard of their group by `serve` (`coordinator_topic.py`), `run_on_group_shard` or
-`serve_each_group`. The code of groups is imported when the broker first needs it, since many
-brokers never do. Sessions have their own deadlines, so that thousands of group members do not count
-towards the limit of waiting requests.
+Requests reach the shard of their group by `run_on_shard` (`coordinator_topic.py`),
+`run_on_group_shard`, `run_in_order` or `serve_each_group`. The code of groups is imported when the
+broker first needs it, since many brokers never do. Sessions have their own deadlines, so that
+thousands of group members do not count towards the limit of waiting requests.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from kcluster.config.releases import (
 )
 from kcluster.config.values import split_list
 from kcluster.core.broker.coordinator_topic import CoordinatorTopic
+from kcluster.core.coordinators.groups.decision_queue import DecisionQueue
 from kcluster.core.coordinators.groups.sessions import SessionDeadlines, SessionExpiryDue
 from kcluster.core.event_rate_limit import EventRateLimit
 from kcluster.core.metadata.image import GROUP_RESOURCE
@@ -62,6 +63,7 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
         self._random = random
         self._shares = shares
         self.sessions = SessionDeadlines()
+        self._decisions = DecisionQueue(self.sessions)
         self.streams_warnings = EventRateLimit()
         self._topic_names: set[str] = set()
         """All topics at the last change. A different set means that patterns of subscriptions may
@@ -78,6 +80,7 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
             settings=settings,
             image=lambda: self._state.image,
             broker=self._shares,
+            decisions=self._decisions,
         )
 
     def topic_definition(self) -> CreatableTopic:
@@ -116,6 +119,32 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
         else:
             refuse(turn, ErrorCode.INVALID_GROUP_ID)
 
+    def run_in_order(
+        self,
+        turn: Turn,
+        id: str,
+        handler: Callable[[Turn, GroupShard], None],
+        refuse: Respond[ErrorCode],
+    ) -> None:
+        """Call `handler` with the coordinator shard of a group, like `run_on_shard`, for a request
+        that may cause much work. It waits in the `DecisionQueue` while the broker has enough."""
+
+        def decide(later_turn: Turn) -> None:
+            if self._state.may_serve:
+                self.run_on_shard(later_turn, id, handler, refuse)
+            else:
+                # Another broker may coordinate the group by now (INV-19).
+                refuse(later_turn, ErrorCode.NOT_COORDINATOR)
+
+        def enqueue(later_turn: Turn, shard: GroupShard) -> None:
+            if self._decisions.is_full:
+                refuse(later_turn, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+            else:
+                self._decisions.run(later_turn, id, decide)
+
+        # Requests enter the queue after the loading, because all that waited for it come at once.
+        self.run_on_shard(turn, id, enqueue, refuse)
+
     def serve_each_group(
         self,
         turn: Turn,
@@ -126,16 +155,20 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
         *,
         id_of: Callable[[W], str] = str,
         needs_id: bool = False,
+        is_costly: bool = False,
     ) -> None:
         """Serve a request that has a part for each of several groups.
 
         `handler(turn, shard, part, reply)` calls `reply` with the result of a part, now or later.
-        The result of a refused part is `refusal(id, error)`. A part is refused as by `serve`, or
-        with `needs_id` as by `run_on_group_shard`. `respond` gets all results in the order of the
-        parts. `id_of` returns the group id of a part; by default, the parts are the ids."""
+        The result of a refused part is `refusal(id, error)`. A part is refused as by
+        `run_on_shard`, with `needs_id` as by `run_on_group_shard`, or with `is_costly` as by
+        `run_in_order`. `respond` gets all results in the order of the parts. `id_of` returns the
+        group id of a part; by default, the parts are the ids."""
         from kcluster.core.broker.combined_response import CombinedResponse  # noqa: PLC0415 - see above
 
         serve = self.run_on_group_shard if needs_id else self.run_on_shard
+        if is_costly:
+            serve = self.run_in_order
 
         def serve_one_group(part: W, reply: Respond[R]) -> None:
             id = id_of(part)

@@ -11,13 +11,19 @@ from typing import Any
 
 import pytest
 
+from kcluster.core.coordinators.groups import decision_queue
 from kcluster.core.metadata import records as r
+from kcluster.errors import ErrorCode
 from kcluster.wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
+from kcluster.wire.messages.delete_groups import DeleteGroupsRequest
 from kcluster.wire.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
+from tests.support.core.broker.groups_stage import OFFSETS_ID, commit
 from tests.support.core.broker.shares.stage import Queue
 from tests.support.line_count import lines_run
 
 Heartbeat = Callable[..., Any]
+
+SESSION_MS = 45_000
 
 
 def consumer_heartbeat(
@@ -82,3 +88,118 @@ def test_a_change_of_one_member_does_not_go_through_the_subscriptions_of_all(
         return cost_of_request(queue, heartbeat("m0", epoch, ["orders"]))
 
     assert cost(topics=300) - cost(topics=100) < 200 * members
+
+
+# --- many decisions at once ---------------------------------------------------------------
+
+
+def large_group(heartbeat: Heartbeat, members: str) -> Queue:
+    """Return a broker with a group whose assignment is enough work for one turn. Each character of
+    `members` is a member, and all their sessions begin now."""
+    queue = Queue()
+    topics = create_topics(queue, range(1), partitions=2_000)
+    queue.ask(heartbeat(members[0], topics=topics), 1)
+    queue.stage.wait(100)
+    for member in members:
+        queue.ask(heartbeat(member, topics=topics), 1)
+        queue.stage.wait(10)
+    queue.elect(OFFSETS_ID, 1)
+    queue.stage.wait(10)
+    return queue
+
+
+def members_of(queue: Queue) -> str:
+    shard = queue.shard()
+    group = shard.groups.get("g") or shard.shares.groups["g"]
+    return "".join(group.members)
+
+
+def wait_for_first_expiry(queue: Queue) -> None:
+    members = members_of(queue)
+    queue.stage.wait(SESSION_MS - 100)
+    while members_of(queue) == members:
+        queue.stage.wait(1)
+
+
+def answered_members(queue: Queue) -> str:
+    return "".join(response.member_id for response in queue.stage[1].answers())
+
+
+@EACH_KIND
+def test_members_that_join_a_large_group_at_once_get_a_turn_each(heartbeat: Heartbeat) -> None:
+    queue = large_group(heartbeat, "a")
+    for member in "bcd":
+        queue.say(heartbeat(member, topics=["topic-0"]), 1)
+    for member in "bcd":
+        assert answered_members(queue) == member
+        queue.stage.wait(1)
+
+
+@EACH_KIND
+def test_another_group_does_not_wait_for_all_members_of_a_large_one(heartbeat: Heartbeat) -> None:
+    queue = large_group(heartbeat, "a")
+    for member in "bcde":
+        queue.say(heartbeat(member, topics=["topic-0"]), 1)
+    queue.say(consumer_heartbeat("x", topics=["orders"], group="other"), 1)
+    queue.stage.wait(10)
+    assert answered_members(queue) == "bcxde"
+
+
+@EACH_KIND
+def test_members_of_a_large_group_do_not_all_expire_in_one_turn(heartbeat: Heartbeat) -> None:
+    queue = large_group(heartbeat, "abc")
+    wait_for_first_expiry(queue)
+    assert "c" in members_of(queue)
+    queue.stage.wait(10)
+    assert members_of(queue) == ""
+
+
+@EACH_KIND
+def test_a_member_whose_heartbeat_waits_in_the_queue_does_not_expire(heartbeat: Heartbeat) -> None:
+    queue = large_group(heartbeat, "a")
+    queue.stage.wait(SESSION_MS - 13)
+    for member in "bcdefa":
+        queue.say(heartbeat(member, topics=["topic-0"]), 1)
+    queue.stage.wait(100)
+    assert answered_members(queue) == "bcdefa"
+    assert members_of(queue) == "abcdef"
+
+
+@EACH_KIND
+def test_a_former_coordinator_makes_no_waiting_decision(heartbeat: Heartbeat) -> None:
+    queue = large_group(heartbeat, "abc")
+    wait_for_first_expiry(queue)
+    members = members_of(queue)
+    queue.say(heartbeat("d", topics=["topic-0"]), 1)
+    queue.elect(OFFSETS_ID, -1)
+    queue.stage.wait(10)
+    assert queue.stage[1].answer().error_code == ErrorCode.NOT_COORDINATOR
+    queue.elect(OFFSETS_ID, 1)
+    assert members_of(queue) == members
+
+
+def test_a_request_is_refused_while_too_many_decisions_wait(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(decision_queue, "WAITING_MAX", 1)
+    queue = large_group(consumer_heartbeat, "a")
+    for member in "bcd":
+        queue.say(consumer_heartbeat(member, topics=["topic-0"]), 1)
+    queue.stage.wait(10)
+    errors = [response.error_code for response in queue.stage[1].answers()]
+    assert errors == [ErrorCode.NONE, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.NONE]
+    assert not queue.ask(consumer_heartbeat("d", topics=["topic-0"]), 1).error_code
+
+
+def test_many_groups_are_deleted_in_several_turns() -> None:
+    queue = Queue()
+    groups = [f"group-{number}" for number in range(400)]
+    for group in groups:
+        queue.ask(commit(group_id=group), 9)
+    queue.say(DeleteGroupsRequest(groups_names=groups), 2)
+    queue.stage.wait(0)
+    assert 200 <= len(queue.shard().groups) < 400
+    queue.stage.wait(10)
+    assert not queue.shard().groups
+    results = queue.stage[1].answer().results
+    assert [(result.group_id, result.error_code) for result in results] == [(g, 0) for g in groups]

@@ -35,7 +35,9 @@ def handle(broker: BrokerContext, call: Call, request: DeleteGroupsRequest, turn
         ]
         call.respond(later_turn, DeleteGroupsResponse(results=results))
 
-    broker.groups.serve_each_group(turn, names, _delete_group, lambda _, error: error, respond)
+    broker.groups.serve_each_group(
+        turn, names, _delete_group, lambda _, error: error, respond, is_costly=True
+    )
 
 
 def _delete_group(turn: Turn, shard: GroupShard, group_id: str, done: OnAppended) -> None:

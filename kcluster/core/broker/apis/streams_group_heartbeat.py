@@ -109,7 +109,7 @@ def handle(
     except ApiError as error:
         refuse(turn, error.code, error.message or None)
     else:
-        broker.groups.run_on_shard(turn, request.group_id, run_heartbeat, refuse)
+        broker.groups.run_in_order(turn, request.group_id, run_heartbeat, refuse)
 
 
 def _check_topics(

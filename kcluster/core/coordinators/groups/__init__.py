@@ -4,6 +4,7 @@ A group belongs to a partition of `__consumer_offsets`. The leader of that parti
 the group and stores its state there. Begin with `shard.py`, which has the groups of one partition.
 
     shard, table                     the groups of one partition, and how they are found
+    decision_queue                   spreads the work for large groups over several turns
     sessions, settings               sessions of members; settings
     group, joining, rebalance        groups of the classic protocol (KIP-62)
     subscribers                      which members subscribe to each topic

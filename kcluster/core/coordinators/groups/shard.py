@@ -9,6 +9,7 @@ appending to the log.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -38,6 +39,9 @@ if TYPE_CHECKING:
 EXPIRED_PER_TURN: Final = 200
 """The most groups whose expired offsets are deleted in one pass of the event loop, so that clients
 are served in between."""
+
+DELETION_WORK: Final = 10
+"""The work of deleting a group without offsets, in the units of `decision_queue.WORK_PER_TURN`."""
 
 
 class GroupShard(GroupTable):
@@ -111,7 +115,8 @@ class GroupShard(GroupTable):
         rebalance.session_expired(self, member, turn)
 
     def deadline_missed(self, deadline: MemberDeadline, turn: Turn) -> None:
-        transitions.fence_late_member(self, deadline, turn)
+        fence = partial(transitions.fence_late_member, self, deadline)
+        self.decisions.run(turn, deadline.group.id, fence)
 
     def _renew_classic_sessions(self, turn: Turn) -> None:
         """Restart the session timeouts of the members of all classic groups."""
@@ -186,6 +191,7 @@ class GroupShard(GroupTable):
         else:
             group_tombstones = [records.group_tombstone(group.id, turn.wall_ms)]
         partitions = group.offsets.partitions()
+        self.decisions.count_work(turn, DELETION_WORK + len(partitions))
         batch = records.offset_tombstones(group.id, partitions, turn.wall_ms) + group_tombstones
         if not self.fits_one_batch(batch):
             self.delete_offsets(turn, group, partitions, None)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from kcluster.basics.limits import LIMITS
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, MemberDeadline
+from kcluster.core.coordinators.groups.decision_queue import DecisionQueue
 from kcluster.core.coordinators.groups.group import ClassicGroup, ClassicMember
 from kcluster.core.coordinators.groups.offsets import (
     GroupOffsetStore,
@@ -46,9 +47,12 @@ class GroupTable(Shard):
         settings: GroupSettings,
         image: Callable[[], ClusterImage] = ClusterImage,
         broker: Callable[[], ShareGroupHost] | None = None,
+        decisions: DecisionQueue | None = None,
     ) -> None:
-        """Create a table without groups. `broker` is only needed for share groups."""
+        """Create a table without groups. `broker` is only needed for share groups. All shards of a
+        broker have the same `decisions`."""
         super().__init__(log, deadlines)
+        self.decisions = decisions or DecisionQueue(deadlines)
         self.image = image
         """Returns the current metadata of the cluster."""
         self.random = random
@@ -120,7 +124,7 @@ class GroupTable(Shard):
             from kcluster.core.coordinators.groups.share.table import ShareTable  # noqa: PLC0415
 
             assert self._broker is not None
-            self.shares = ShareTable(self, self._broker(), self.exists)
+            self.shares = ShareTable(self, self._broker(), self.exists, self.decisions)
         return self.shares
 
     def is_share_group(self, group_id: str) -> bool:

@@ -88,9 +88,13 @@ class MemberDeadline(Waiter):
     epoch: int
     """The deadline applies only while the member has this epoch; ANY_EPOCH means always."""
 
+    @property
+    def is_current(self) -> bool:
+        """Whether the deadline has been neither stopped nor restarted. It may have passed."""
+        return self.group.clocks.get((self.member_id, self.kind)) is self
+
     def expire(self, turn: Turn) -> None:
-        if self.group.clocks.get((self.member_id, self.kind)) is self:
-            del self.group.clocks[self.member_id, self.kind]
+        if self.is_current:
             self.shard.deadline_missed(self, turn)
 
 

@@ -63,6 +63,8 @@ class GroupUpdate:
         shard = self.table
         group = self.group
         if self.has_records:
+            partitions = sum(map(len, group.stored_state.target.values()))
+            shard.decisions.count_work(turn, len(group.members) + partitions)
             batch = [*self._before, *encode_records(self._entries, turn.wall_ms)]
             base_offset = shard.append(turn, batch, done)
             group.written_end = base_offset + len(batch)

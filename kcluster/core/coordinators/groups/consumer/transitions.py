@@ -227,7 +227,9 @@ def _resolve_patterns(update: GroupUpdate, turn: Turn, may_see_topic: patterns.M
 def bump_epoch(update: GroupUpdate, turn: Turn, cause: str, *, always: bool) -> None:
     """Begin the group's next epoch if `always`, or if the topics that it subscribes to changed."""
     group = update.group
-    hashed = metadata_hash(group.watched_topics(), update.table.image())
+    topics = group.watched_topics()
+    update.table.decisions.count_work(turn, len(topics))
+    hashed = metadata_hash(topics, update.table.image())
     if hashed != group.stored_state.metadata_hash and not always:
         always = True
         cause = traces.TOPICS_CHANGED
@@ -322,8 +324,12 @@ def restart_deadlines(table: GroupTable, group: ConsumerGroup, turn: Turn) -> No
 
 
 def fence_late_member(table: GroupTable, deadline: MemberDeadline, turn: Turn) -> None:
+    """Remove the member that has missed a deadline, unless it has met it since."""
+    if not deadline.is_current:
+        return
     group = deadline.group
     kind = deadline.kind
+    deadlines.stop(table, group, deadline.member_id, kind)
     member = group.members.get(deadline.member_id)
     if member is None or table.groups.get(group.id) is not group:
         return

@@ -198,6 +198,8 @@ def _reassign_partitions(
         if member is not None
     }
     subscribers = group.subscriber_index.subscribers_by_id(subscriptions, image)
+    work = len(subscriptions) + len(subscribers) + len(group.states.initialized)
+    table.decisions.count_work(turn, work)
     entries = (
         [group.member_entry(member_id, subscription)] if subscription != existing_member else []
     )
@@ -239,7 +241,10 @@ def _renew_session(
     `session_ms`. `epoch` is the member epoch in its last heartbeat."""
     deadlines = table.shard.deadlines
 
-    def on_session_expired(later_turn: Turn) -> None:
+    def remove_unless_renewed(later_turn: Turn) -> None:
+        heard = group.heard.get(member_id)
+        if heard is None or heard.session is not session or not table.is_coordinated(group):
+            return
         try:
             _remove_member(table, group, member_id, MemberChangeKind.SESSION_EXPIRED, later_turn)
         except ApiError:
@@ -247,6 +252,8 @@ def _renew_session(
 
     if member_id in group.heard:
         deadlines.remove(group.heard[member_id].session)
-    session = DelayedCall(on_session_expired)
+    session = DelayedCall(
+        lambda later_turn: table.decisions.run(later_turn, group.id, remove_unless_renewed)
+    )
     group.heard[member_id] = LastHeartbeat(epoch, group.epoch, session)
     deadlines.add(turn, session_ms, session)

@@ -16,6 +16,7 @@ from kcluster.wire.records import group_records
 from kcluster.wire.records.consumer_group_records import GroupKey
 
 if TYPE_CHECKING:
+    from kcluster.core.coordinators.groups.decision_queue import DecisionQueue
     from kcluster.core.coordinators.groups.share.settings import ShareSettings
     from kcluster.core.coordinators.shard import Shard
     from kcluster.core.metadata.image import ClusterImage
@@ -42,10 +43,17 @@ class ShareGroupHost(Protocol):
 
 
 class ShareTable:
-    def __init__(self, shard: Shard, broker: ShareGroupHost, exists: Callable[[str], bool]) -> None:
+    def __init__(
+        self,
+        shard: Shard,
+        broker: ShareGroupHost,
+        exists: Callable[[str], bool],
+        decisions: DecisionQueue,
+    ) -> None:
         """Create an empty table. `exists` says whether a group of any type has a given id."""
         self.shard = shard
         self.broker = broker
+        self.decisions = decisions
         self._exists = exists
         self.groups: dict[str, ShareGroup] = {}
 
