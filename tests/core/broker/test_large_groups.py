@@ -90,6 +90,20 @@ def test_a_change_of_one_member_does_not_go_through_the_subscriptions_of_all(
     assert cost(topics=300) - cost(topics=100) < 200 * members
 
 
+def test_patterns_are_matched_only_against_new_topics() -> None:
+    patterns = 20
+
+    def cost(topics: int) -> int:
+        queue = Queue()
+        create_topics(queue, range(topics))
+        for number in range(patterns):
+            queue.ask(consumer_heartbeat(f"m{number}", subscribed_topic_regex=f"x{number}.*"), 1)
+        create_topics(queue, range(topics, topics + 1))
+        return cost_of_request(queue, consumer_heartbeat("new", subscribed_topic_regex="x0.*"))
+
+    assert cost(topics=150) - cost(topics=50) < 100 * patterns
+
+
 # --- many decisions at once ---------------------------------------------------------------
 
 

@@ -32,6 +32,7 @@ import msgspec
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, TopicIdPartition
+from kcluster.core.coordinators.groups.consumer.patterns import PatternMatcher
 from kcluster.core.coordinators.groups.consumer.reconcile import reconcile
 from kcluster.core.coordinators.groups.offsets import GroupOffsetStore, OffsetExpiryRule
 from kcluster.core.coordinators.groups.rebalance_tracking import RebalanceTracker
@@ -158,6 +159,7 @@ class ConsumerGroup:
 
         When that record is committed, clients may see the state of the group."""
         self.is_dead = False
+        self.pattern_matcher = PatternMatcher()
         self._subscriber_index = SubscriberIndex()
 
     def __repr__(self) -> str:

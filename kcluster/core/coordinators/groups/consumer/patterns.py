@@ -45,6 +45,40 @@ def matching_topics(
     return tuple(matches if may_see_topic is None else filter(may_see_topic, matches))
 
 
+class PatternMatcher:
+    """Matches the patterns of one group against the topics of the cluster.
+
+    With 100 patterns and 5,000 topics, that takes more than a second. So the matcher keeps its
+    results, and then tries only new patterns and new topics (INV-21)."""
+
+    def __init__(self) -> None:
+        self._topics: set[str] = set()
+        self._matches: dict[str, list[str]] = {}
+        """For each pattern, the sorted names in `_topics` that match it."""
+
+    def match_all(
+        self, patterns: Collection[str], topics: Iterable[str], may_see_topic: MaySeeTopic
+    ) -> dict[str, tuple[str, ...]]:
+        """Return `matching_topics` for each pattern, and forget all other patterns."""
+        names = set(topics) if patterns else set()
+        new_names = names - self._topics
+        matches = {}
+        for pattern in patterns:
+            if pattern in self._matches:
+                kept = filter(names.__contains__, self._matches[pattern])
+                matches[pattern] = sorted((*kept, *matching_topics(pattern, new_names)))
+            else:
+                matches[pattern] = list(matching_topics(pattern, names))
+        self._topics = names
+        self._matches = matches
+        visible = set().union(*matches.values())
+        if may_see_topic is not None:
+            visible = set(filter(may_see_topic, sorted(visible)))
+        return {
+            pattern: tuple(filter(visible.__contains__, matches[pattern])) for pattern in patterns
+        }
+
+
 def _compile_pattern(pattern: str) -> Any:
     import re2  # noqa: PLC0415 - see above
 

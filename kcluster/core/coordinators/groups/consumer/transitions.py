@@ -213,12 +213,13 @@ def _resolve_patterns(update: GroupUpdate, turn: Turn, may_see_topic: patterns.M
     group = update.group
     subscribed_patterns = {member.pattern for member in group.members.values() if member.pattern}
     image = update.table.image()
+    matches = group.pattern_matcher.match_all(subscribed_patterns, image.topics, may_see_topic)
     for pattern in sorted({*subscribed_patterns, *group.stored_state.patterns}):
         resolved_pattern = group.stored_state.patterns.get(pattern)
         if pattern not in subscribed_patterns:
             update.add_records(pattern_entry(group.id, pattern, None))
             continue
-        topics = patterns.matching_topics(pattern, image.topics, may_see_topic)
+        topics = matches[pattern]
         if resolved_pattern is None or resolved_pattern.topics != topics:
             resolved = ResolvedPattern(topics, image.next_offset, turn.wall_ms)
             update.add_records(pattern_entry(group.id, pattern, resolved))

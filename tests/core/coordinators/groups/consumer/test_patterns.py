@@ -6,6 +6,7 @@ import pytest
 
 from kcluster.core.coordinators.groups.consumer.patterns import (
     PATTERNS_MAX,
+    PatternMatcher,
     check_pattern,
     matching_topics,
 )
@@ -75,3 +76,18 @@ def test_a_wrong_pattern_changes_nothing() -> None:
     story >> Heart("a") << Beaten("a", 1, {"orders": [0, 1, 2, 3]})
     story >> Heart("a", pattern="(") << Refused("a", ErrorCode.INVALID_REGULAR_EXPRESSION)
     story >> Heart("a") << Beaten("a", 1)
+
+
+def test_a_matcher_follows_changes_of_patterns_topics_and_acls() -> None:
+    matcher = PatternMatcher()
+    for patterns, topics, may_see in [
+        (["a.*"], ["ac", "b"], None),
+        (["a.*", ".b"], ["ac", "ab", "b"], lambda topic: topic != "ac"),
+        (["a.*", ".b"], ["ac", "ab", "b"], None),
+        ([".b"], ["ad", "bb"], None),
+        (["a.*", ".b"], ["ad", "ab"], None),
+        ([], ["ad"], None),
+        (["a.*"], ["ad"], None),
+    ]:
+        expected = {pattern: matching_topics(pattern, topics, may_see) for pattern in patterns}
+        assert matcher.match_all(patterns, topics, may_see) == expected
