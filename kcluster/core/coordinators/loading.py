@@ -20,6 +20,10 @@ from kcluster.wire.records.latest_records import LatestRecords
 REPLAYED_AT_ONCE: Final = 200
 """How many records are applied in one turn. This takes a few milliseconds."""
 
+REPLAYED_BYTES: Final = 256 << 10
+"""A turn applies no further record once the values have this size. The record of one member of a
+group may name thousands of topics."""
+
 
 class LoadableLog(Protocol):
     """A log whose records are read from its start to its end."""
@@ -72,10 +76,15 @@ class ShardLoader:
             return True
         if self._replaying is None:
             self._replaying = iter(self._latest)
-        slice_ = list(itertools.islice(self._replaying, REPLAYED_AT_ONCE))
-        for key, value, offset, producer_id in slice_:
+        count = 0
+        size = 0
+        for key, value, offset, producer_id in itertools.islice(self._replaying, REPLAYED_AT_ONCE):
             try:
                 self._replay(key, value, offset, producer_id)
             except CorruptLogError as error:
                 raise RemoteProtocolError(f"the record at offset {offset}: {error}") from None
-        return bool(slice_)
+            count += 1
+            size += len(value)
+            if size >= REPLAYED_BYTES:
+                break
+        return count > 0

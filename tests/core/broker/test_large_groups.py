@@ -74,8 +74,9 @@ def cost_of_request(queue: Queue, request: Any) -> int:
 
 @EACH_KIND
 @pytest.mark.parametrize("epoch", [0, -1], ids=["joins", "leaves"])
+@pytest.mark.parametrize("is_loaded", [False, True], ids=["running", "loaded"])
 def test_a_change_of_one_member_does_not_go_through_the_subscriptions_of_all(
-    heartbeat: Heartbeat, epoch: int
+    heartbeat: Heartbeat, epoch: int, is_loaded: bool
 ) -> None:
     members = 20
 
@@ -85,6 +86,8 @@ def test_a_change_of_one_member_does_not_go_through_the_subscriptions_of_all(
         names = [f"topic-{number}" for number in range(topics)]
         for number in range(members):
             queue.ask(heartbeat(f"m{number}", topics=["orders", *names[number:]]), 1)
+        if is_loaded:
+            queue.elect(OFFSETS_ID, 1)
         return cost_of_request(queue, heartbeat("m0", epoch, ["orders"]))
 
     assert cost(topics=300) - cost(topics=100) < 200 * members

@@ -124,6 +124,16 @@ def test_a_log_is_read_in_parts_and_only_the_last_record_of_each_key_is_replayed
     assert not scene.shard.load_next_part(scene.turn)
 
 
+def test_fewer_records_are_replayed_at_once_when_they_are_large() -> None:
+    scene = Scene(
+        FakeShardLog(notes(*[b"x" * 150_000] * 3, keys=[b"a", b"b", b"c"]), 3), loads=False
+    )
+    counts = []
+    while scene.shard.load_next_part(scene.turn):
+        counts.append(len(scene.shard.replayed))
+    assert counts == [0, 2, 3]
+
+
 def test_a_log_that_lost_its_beginning_meanwhile_is_read_from_where_it_starts() -> None:
     scene = Scene(FakeShardLog(notes(*[b"x"] * 9), 9), loads=False)
     assert scene.shard.load_next_part(scene.turn)

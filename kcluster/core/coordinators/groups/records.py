@@ -10,6 +10,7 @@ from kcluster.core.coordinators.groups.consumer.records import record_codec_of
 from kcluster.core.coordinators.groups.group import ClassicGroup, ClassicGroupState, ClassicMember
 from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata, TopicAndPartition
 from kcluster.wire.records.batches import Record
+from kcluster.wire.records.consumer_group_records import ConsumerGroupMemberMetadataKey
 from kcluster.wire.records.group_records import (
     SHARE_TYPES,
     STREAMS_TYPES,
@@ -139,6 +140,8 @@ def replay(
             if type(group) is not kind:
                 group = table.groups[group.id] = kind(group.id, group.offsets)
             record_codec_of(kind.TYPE).replay(group, key, value)
+            if isinstance(key, ConsumerGroupMemberMetadataKey):
+                group.subscriber_index.prepare(key.member_id, group.members[key.member_id].topics)
 
 
 def _restore_group(table: GroupTable, group: ClassicGroup, value: GroupMetadataValue) -> None:

@@ -21,8 +21,14 @@ Subscribers = Mapping[TopicId, Set[str]]
 
 class SubscriberIndex:
     def __init__(self) -> None:
-        self._subscriptions: Mapping[str, TopicNames] = {}
+        self._subscriptions: dict[str, TopicNames] = {}
         self._subscribers: defaultdict[str, set[str]] = defaultdict(set)
+
+    def prepare(self, member: str, names: TopicNames) -> None:
+        """Apply the subscription of one member in advance, while a group is loaded in parts. This
+        changes no result, but the first request after the loading then has less to do."""
+        self._change_subscription({member}, set(self._subscriptions.get(member, ())), set(names))
+        self._subscriptions[member] = names
 
     def subscribers_by_name(
         self, subscriptions: Mapping[str, TopicNames]
@@ -38,7 +44,7 @@ class SubscriberIndex:
                 changes[old_names, new_names].add(member)
         for (old_names, new_names), members in changes.items():
             self._change_subscription(members, set(old_names), set(new_names))
-        self._subscriptions = subscriptions
+        self._subscriptions = dict(subscriptions)
         return self._subscribers
 
     def subscribers_by_id(

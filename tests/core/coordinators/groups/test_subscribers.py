@@ -12,11 +12,14 @@ SUBSCRIPTIONS = st.dictionaries(
 )
 
 
-@given(st.lists(SUBSCRIPTIONS, max_size=6))
+@given(SUBSCRIPTIONS, st.lists(SUBSCRIPTIONS, max_size=6))
 def test_each_topic_has_its_subscribers_after_any_changes(
+    prepared: dict[str, tuple[str, ...]],
     history: list[dict[str, tuple[str, ...]]],
 ) -> None:
     index = SubscriberIndex()
+    for member, names in prepared.items():
+        index.prepare(member, names)
     for subscriptions in history:
         expected = {
             topic: {member for member, names in subscriptions.items() if topic in names}

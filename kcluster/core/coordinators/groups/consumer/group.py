@@ -160,7 +160,7 @@ class ConsumerGroup:
         When that record is committed, clients may see the state of the group."""
         self.is_dead = False
         self.pattern_matcher = PatternMatcher()
-        self._subscriber_index = SubscriberIndex()
+        self.subscriber_index = SubscriberIndex()
 
     def __repr__(self) -> str:
         return f"ConsumerGroup({self.id}, {self.state.value}, epoch {self.epoch})"
@@ -239,11 +239,11 @@ class ConsumerGroup:
         return member.topics if resolved is None else member.topics + resolved.topics
 
     def subscribed_topics(self) -> set[str]:
-        return set(self._subscriber_index.subscribers_by_name(self._subscriptions()))
+        return set(self.subscriber_index.subscribers_by_name(self._subscriptions()))
 
     def subscribers(self, image: ClusterImage) -> Subscribers:
         """Return the members that subscribe to each existing topic."""
-        return self._subscriber_index.subscribers_by_id(self._subscriptions(), image)
+        return self.subscriber_index.subscribers_by_id(self._subscriptions(), image)
 
     def _subscriptions(self) -> dict[str, TopicNames]:
         return {id: self.topics_of(member) for id, member in self.members.items()}

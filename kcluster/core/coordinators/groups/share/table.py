@@ -14,6 +14,7 @@ from kcluster.core.coordinators.groups.share.group import ShareGroup
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.records import group_records
 from kcluster.wire.records.consumer_group_records import GroupKey
+from kcluster.wire.records.share_group_records import ShareGroupMemberMetadataKey
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.decision_queue import DecisionQueue
@@ -88,7 +89,11 @@ class ShareTable:
         """Apply a record of a share group while the shard is loaded."""
         if key.group_id not in self.groups:
             self.groups[key.group_id] = ShareGroup(key.group_id)
-        self.groups[key.group_id].replay(key, value)
+        group = self.groups[key.group_id]
+        group.replay(key, value)
+        if isinstance(key, ShareGroupMemberMetadataKey):
+            names = group.members[key.member_id].subscribed_topic_names
+            group.subscriber_index.prepare(key.member_id, tuple(names))
 
     def topics_changed(self) -> None:
         for group in self.groups.values():
