@@ -220,3 +220,17 @@ def test_many_groups_are_deleted_in_several_turns() -> None:
     assert not queue.shard().groups
     results = queue.stage[1].answer().results
     assert [(result.group_id, result.error_code) for result in results] == [(g, 0) for g in groups]
+
+
+# --- the states of share groups -----------------------------------------------------------
+
+
+def test_the_states_of_many_partitions_are_stored_in_several_turns() -> None:
+    queue = Queue()
+    topics = create_topics(queue, range(1), partitions=2_500)
+    queue.say(share_heartbeat("a", topics=topics), 1)
+    queue.stage.deliver()
+    assert len(queue.states()) == 2_000
+    queue.settle()
+    assert len(queue.states()) == 2_500
+    assert len(queue.shard().shares.groups["g"].states.initialized) == 2_500

@@ -41,6 +41,10 @@ pause doubles while all commands for a partition of the topic fail."""
 PLACES_MAX: Final = 10_000
 """How many share-partitions have their partition of the topic remembered."""
 
+COMMANDS_PER_TURN: Final = 2_000
+"""The most commands that are sent at once. A member may change all its partitions with one request,
+and a share coordinator takes about 0.1 s for so many commands (INV-21)."""
+
 OnResult = Callable[["Turn", ShareCommandResult], None]
 QueuedCommands = list[tuple[Command, OnResult]]
 
@@ -59,8 +63,10 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
         self._peers = peers
         self._deadlines = deadlines
         self._bus_requests = bus_requests
-        self._queued: dict[int | None, QueuedCommands] = {}
-        """The commands of this turn, by partition of the topic; None while it does not exist."""
+        self._queued: QueuedCommands = []
+        """The commands that are not sent yet, in their order."""
+        self._next_portion = DelayedCall(self.send_queued_commands)
+        """Waits while commands are left over from an earlier turn, and then sends them."""
         self._pauses_ms: dict[int | None, int] = {}
         """The next pause for each partition whose last commands have all failed."""
         self._places: dict[tuple[ShareKey, int], int | None] = {}
@@ -98,13 +104,12 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
     # --- sending commands -----------------------------------------------------------------
 
     def send_command(self, turn: Turn, command: Command, done: OnResult) -> None:
-        """Send a command at the end of this turn. `done` is called once, in a later turn. A command
-        without a response has the error COORDINATOR_NOT_AVAILABLE, and may have been carried
-        out."""
-        state_partition = self._state_partition(command.key)
-        if state_partition is None and isinstance(command, Initialize):
+        """Send a command at the end of this turn, or later if many commands wait. `done` is called
+        once, in a later turn. A command without a response has the error COORDINATOR_NOT_AVAILABLE,
+        and may have been carried out."""
+        if isinstance(command, Initialize) and not self.partition_count():
             self.create(turn)
-        self._queued.setdefault(state_partition, []).append((command, done))
+        self._queued.append((command, done))
         self._pending_work.run_at_turn_end(self.send_queued_commands)
 
     def send_commands(
@@ -120,11 +125,17 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
             self.send_command(turn, command, combined.part_callback(index))
 
     def send_queued_commands(self, turn: Turn) -> None:
-        """Send the queued commands to the share coordinators, in one request for each partition of
-        `__share_group_state`."""
-        queued = self._queued
-        self._queued = {}
-        for state_partition, commands in queued.items():
+        """Send the next queued commands to the share coordinators, in one request for each
+        partition of `__share_group_state`."""
+        if self._next_portion.due_ms:
+            return
+        by_partition: dict[int | None, QueuedCommands] = {}
+        for command, done in self._queued[:COMMANDS_PER_TURN]:
+            by_partition.setdefault(self._state_partition(command.key), []).append((command, done))
+        del self._queued[:COMMANDS_PER_TURN]
+        if self._queued:
+            self._deadlines.add(turn, 1, self._next_portion)
+        for state_partition, commands in by_partition.items():
             self._send_commands(turn, state_partition, commands)
 
     def _send_commands(self, turn: Turn, partition: int | None, queued: QueuedCommands) -> None:
