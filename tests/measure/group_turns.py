@@ -14,8 +14,9 @@ has 200 members. Most scenarios are named after the kind of group and its subscr
     wide        10 topics, of which each member takes 5
 
 Each line has the processor seconds of the longest turn of one step, including the time to decode
-requests and to encode responses. A scenario ends with a checksum of its responses. To compare two
-releases, run this file as a script, with PYTHONPATH set to the directory of each.
+requests and to encode responses. Its second number leaves out Python's garbage collector, which
+may run in any turn. A scenario ends with a checksum of its responses. To compare two releases, run
+this file as a script, with PYTHONPATH set to the directory of each.
 """
 
 from __future__ import annotations
@@ -132,7 +133,8 @@ class Bench:
         self.partitions: dict[str, range] = {}
         """The partitions of each topic that is not internal."""
         self.checksum = 0
-        self._longest_s = 0.0
+        self._turns: list[tuple[float, float]] = []
+        """The seconds of each turn of this step, with and without garbage collection."""
         self._epochs = itertools.count()
         self._connections = itertools.count(1)
 
@@ -141,24 +143,31 @@ class Bench:
     @contextmanager
     def step(self, name: str) -> Iterator[None]:
         """Print the longest turn that the broker takes within this block."""
-        self._longest_s = 0.0
+        self._turns = [(0.0, 0.0)]
         profile = cProfile.Profile() if self.options.profile in name else None
         try:
             with mock.patch.object(staging, "run_turn", self._timed_turn), profile or nullcontext():
                 yield
         except OverdueError:
-            print(f"{self.name:24} {name:62} over {self.options.cap:.0f} s", flush=True)
+            print(f"{self.name:24} {name:66} over {self.options.cap:.0f} s", flush=True)
             raise
-        print(f"{self.name:24} {name:62} {self._longest_s:6.2f}", flush=True)
+        longest_s, without_gc_s = map(max, zip(*self._turns, strict=True))
+        print(f"{self.name:24} {name:66} {longest_s:6.2f} {without_gc_s:6.2f}", flush=True)
         if profile is not None:
             pstats.Stats(profile).sort_stats("cumulative").print_stats(45)
 
     def _timed_turn(self, *arguments: Any) -> None:
+        gc_times_s: list[float] = []
+        gc.callbacks[:] = [lambda *_: gc_times_s.append(time.thread_time())]
         signal.setitimer(signal.ITIMER_PROF, self.options.cap)
         began_s = time.thread_time()
         run_turn(*arguments)
-        self._longest_s = max(self._longest_s, time.thread_time() - began_s)
+        took_s = time.thread_time() - began_s
         signal.setitimer(signal.ITIMER_PROF, 0)
+        gc.callbacks.clear()
+        # The callback is called at the start and at the end of each collection.
+        gc_s = sum(gc_times_s[1::2]) - sum(gc_times_s[::2])
+        self._turns.append((took_s, took_s - gc_s))
 
     # --- events ---------------------------------------------------------------------------
 
@@ -322,7 +331,7 @@ def heartbeat_steps(
     with bench.step(f"{api}: a member leaves"):
         bench.ask(heartbeat(last, -1), 1)
         beat(others[0])
-    with bench.step(f"{api}: {JOINING_AT_ONCE} members join at once"):
+    with bench.step(f"{api}: {JOINING_AT_ONCE} members leave, then join at once"):
         leaving = others[-JOINING_AT_ONCE:]
         bench.ask_at_once([heartbeat(member, -1) for member in leaving], 1)
         bench.ask_at_once([heartbeat(member, 0) for member in leaving], 1)
@@ -544,9 +553,16 @@ def offsets_of_one_group(bench: Bench) -> None:
         end_transaction(1, commits=True)
     with bench.step("OffsetDelete"):
         bench.ask(deletion_of_offsets(bench), 0)
+    bench.ask(commit, 9)
     commit_in_transaction(2)
     with bench.step("WriteTxnMarkers: the offsets are aborted"):
         end_transaction(2, commits=False)
+    commit_in_transaction(3)
+    deletion = deletion_of_offsets(bench)
+    deletion.topics.pop()
+    bench.ask(deletion, 0)
+    with bench.step("WriteTxnMarkers: nearly all offsets were deleted meanwhile"):
+        end_transaction(3, commits=False)
     bench.ask(commit, 9)
     with bench.step("DeleteGroups"):
         bench.ask(DeleteGroupsRequest(groups_names=[GROUP]), 2)
