@@ -19,6 +19,7 @@ from kcluster.wire.messages.delete_groups import DeleteGroupsRequest
 from kcluster.wire.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 from tests.support.core.broker.groups_stage import OFFSETS_ID, commit
 from tests.support.core.broker.shares.stage import Queue
+from tests.support.core.coordinators.groups.playbook import Commit, Story
 from tests.support.line_count import lines_run
 
 Heartbeat = Callable[..., Any]
@@ -220,6 +221,22 @@ def test_many_groups_are_deleted_in_several_turns() -> None:
     assert not queue.shard().groups
     results = queue.stage[1].answer().results
     assert [(result.group_id, result.error_code) for result in results] == [(g, 0) for g in groups]
+
+
+# --- offsets ------------------------------------------------------------------------------
+
+
+def test_the_end_of_a_transaction_does_not_go_through_all_offsets_for_each_offset() -> None:
+    def cost(count: int) -> int:
+        """Return the work when all offsets of the transaction were deleted meanwhile."""
+        story = Story(replicates=False)
+        for index in range(count):
+            story >> Commit(offset=5, topic_partition=("orders", index), producer=1)
+        [group] = story.shard.groups.values()
+        story.shard.delete_offsets(story.turn, group, group.offsets.partitions(), None)
+        return lines_run(lambda: story.shard.end_transaction(1, 2 * count, commits=False))
+
+    assert cost(200) < 5 * cost(50)
 
 
 # --- the states of share groups -----------------------------------------------------------

@@ -194,4 +194,7 @@ class GroupTable(Shard):
                 group.offsets.end_transaction(
                     producer_id, partition, marker_offset, self.log.high_watermark, commits=commits
                 )
-                self.forget_if_unused(group)
+        # The check may go through all offsets of a group, so it is made only once for each.
+        for group_id in dict.fromkeys(group_id for group_id, _ in pending_partitions):
+            if group_id in self.groups:
+                self.forget_if_unused(self.groups[group_id])
