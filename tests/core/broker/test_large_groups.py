@@ -14,10 +14,12 @@ import pytest
 from kcluster.core.coordinators.groups import decision_queue
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
+from kcluster.wire.consumer_protocol import Subscription, encode_subscription
 from kcluster.wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from kcluster.wire.messages.delete_groups import DeleteGroupsRequest
+from kcluster.wire.messages.join_group import JoinGroupRequestProtocol
 from kcluster.wire.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
-from tests.support.core.broker.groups_stage import OFFSETS_ID, commit
+from tests.support.core.broker.groups_stage import OFFSETS_ID, commit, join, sync
 from tests.support.core.broker.shares.stage import Queue
 from tests.support.core.coordinators.groups.playbook import Commit, Story
 from tests.support.line_count import lines_run
@@ -237,6 +239,19 @@ def test_the_end_of_a_transaction_does_not_go_through_all_offsets_for_each_offse
         return lines_run(lambda: story.shard.end_transaction(1, 2 * count, commits=False))
 
     assert cost(200) < 5 * cost(50)
+
+
+def test_subscriptions_are_not_decoded_while_no_offset_is_old_enough_to_expire() -> None:
+    def cost(topics: int) -> int:
+        queue = Queue()
+        queue.ask(commit(), 9)
+        subscription = Subscription([f"topic-{number}" for number in range(topics)], [])
+        protocol = JoinGroupRequestProtocol("range", encode_subscription(subscription))
+        joined = queue.ask(join(protocols=[protocol]), 3)
+        assert not queue.ask(sync(joined.member_id), 5).error_code
+        return lines_run(lambda: queue.shard().expire_offsets_and_groups(queue.stage[1].turn))
+
+    assert cost(topics=100) == cost(topics=1)
 
 
 # --- the states of share groups -----------------------------------------------------------

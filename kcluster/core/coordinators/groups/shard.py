@@ -26,7 +26,11 @@ from kcluster.core.coordinators.groups.group import (
     ClassicGroupState,
     ClassicMember,
 )
-from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata, TopicAndPartition
+from kcluster.core.coordinators.groups.offsets import (
+    OffsetAndMetadata,
+    OffsetExpiryRule,
+    TopicAndPartition,
+)
 from kcluster.core.coordinators.groups.table import AnyGroup, GroupTable
 from kcluster.core.coordinators.shard import OnAppended, ShardPhase
 from kcluster.core.turn import Turn
@@ -226,8 +230,7 @@ class GroupShard(GroupTable):
             if group.is_unused:
                 self.forget_if_unused(group)
                 continue
-            expiry = group.offset_expiry_rule()
-            due = group.offsets.expired_partitions(expiry, turn.wall_ms, self.settings.retention_ms)
+            due = self._expired_partitions(group, turn.wall_ms)
             try:
                 if due:
                     self.delete_offsets(turn, group, due, None)
@@ -241,6 +244,15 @@ class GroupShard(GroupTable):
                 # The deletion is tried again in the next round.
                 continue
         return False
+
+    def _expired_partitions(self, group: AnyGroup, wall_ms: int) -> list[TopicAndPartition]:
+        retention_ms = self.settings.retention_ms
+        # The group's own rule needs the subscriptions of all members, which a classic group has to
+        # decode. It is not needed while no offset is old enough.
+        by_age_alone = OffsetExpiryRule(subscribed=set(), since_ms=-1)
+        if not group.offsets.expired_partitions(by_age_alone, wall_ms, retention_ms):
+            return []
+        return group.offsets.expired_partitions(group.offset_expiry_rule(), wall_ms, retention_ms)
 
     def topics_deleted(self, turn: Turn, topics: set[str]) -> None:
         """Delete the offsets of deleted topics. Otherwise they would also apply to new topics with
