@@ -93,7 +93,7 @@ def test_a_change_of_one_member_does_not_go_through_the_subscriptions_of_all(
             queue.elect(OFFSETS_ID, 1)
         return cost_of_request(queue, heartbeat("m0", epoch, ["orders"]))
 
-    assert cost(topics=300) - cost(topics=100) < 200 * members
+    assert cost(topics=300) - cost(topics=100) < 100 * members
 
 
 def test_patterns_are_matched_only_against_new_topics() -> None:
