@@ -302,7 +302,12 @@ def subscriptions(bench: Bench, shape: str) -> dict[str, list[str]]:
 
 
 def heartbeat_steps(
-    bench: Bench, api: str, members: list[str], heartbeat: Callable[..., Any], describe: Any
+    bench: Bench,
+    api: str,
+    members: list[str],
+    heartbeat: Callable[..., Any],
+    describe: Any,
+    deleted_topic: str = "topic-0007",
 ) -> None:
     """Measure the life of a group whose `members` have all joined, except for the last one.
     `heartbeat(member, epoch)` returns a request."""
@@ -325,7 +330,7 @@ def heartbeat_steps(
         bench.ask_at_once([describe], 1)
     with bench.step("a topic is created, and another one deleted"):
         bench.create_topic("topic-new")
-        bench.delete_topics(["topic-0007"])
+        bench.delete_topics([deleted_topic])
     with bench.step(f"{api}: after the change of topics"):
         beat(last)
     with bench.step(f"{api}: a member leaves"):
@@ -427,11 +432,12 @@ def streams_group(bench: Bench, topics: int, *, has_all_states: bool = False) ->
         for member in members[:-1]:
             bench.ask_at_once([heartbeat(member, 0)], 1)
     bench.wait(1000)
-    # A deleted topic would end all tasks, so the step that deletes one gets a topic of its own.
+    # The group would lose all its tasks with one of its own topics.
     bench.create_topic("unused")
-    bench.ids["topic-0007"] = bench.ids["unused"]
     describe = StreamsGroupDescribeRequest(group_ids=[GROUP])
-    heartbeat_steps(bench, "StreamsGroupHeartbeat", members, heartbeat, describe)
+    heartbeat_steps(
+        bench, "StreamsGroupHeartbeat", members, heartbeat, describe, deleted_topic="unused"
+    )
 
 
 # --- classic groups -----------------------------------------------------------------------
@@ -519,14 +525,14 @@ def offsets_of_one_group(bench: Bench) -> None:
     names = bench.create_topics(TOPICS)
     commit = commit_of_offsets(GROUP, bench.partitions)
 
-    def commit_in_transaction(producer_id: int) -> None:
+    def commit_in_transaction(producer_id: int, topics: Sequence[str] = names) -> None:
         part = txn_offset_commit.TxnOffsetCommitRequestPartition
         request = txn_offset_commit.TxnOffsetCommitRequest("t", GROUP, producer_id, 0)
         request.topics = [
             txn_offset_commit.TxnOffsetCommitRequestTopic(
-                name=name, partitions=[part(index, 2) for index in indexes]
+                name=name, partitions=[part(index, 2) for index in bench.partitions[name]]
             )
-            for name, indexes in bench.partitions.items()
+            for name in topics
         ]
         bench.ask(request, 3)
 
@@ -557,11 +563,11 @@ def offsets_of_one_group(bench: Bench) -> None:
     commit_in_transaction(2)
     with bench.step("WriteTxnMarkers: the offsets are aborted"):
         end_transaction(2, commits=False)
-    commit_in_transaction(3)
+    commit_in_transaction(3, names[:-1])
     deletion = deletion_of_offsets(bench)
     deletion.topics.pop()
     bench.ask(deletion, 0)
-    with bench.step("WriteTxnMarkers: nearly all offsets were deleted meanwhile"):
+    with bench.step("WriteTxnMarkers: its offsets were deleted meanwhile"):
         end_transaction(3, commits=False)
     bench.ask(commit, 9)
     with bench.step("DeleteGroups"):
