@@ -128,7 +128,7 @@ class Bench:
         self.name = name
         self.options = options
         self.stage = staging.Stage(0, staging.NO_SECURITY, **SETTINGS)
-        self.broker = self.stage.start(1, disk=QuickDisk())
+        self.broker: Any = self.stage.start(1, disk=QuickDisk())
         self.ids: dict[str, TopicId] = {}
         self.partitions: dict[str, range] = {}
         """The partitions of each topic that is not internal."""
