@@ -43,6 +43,7 @@ from kcluster.basics.partitions import OFFSETS_TOPIC, SHARE_STATE_TOPIC, TopicId
 from kcluster.basics.process_ids import SUPERVISOR
 from kcluster.core.broker.periodic_tasks import TaskDue
 from kcluster.core.coordinators.groups.consumer import records as consumer_records
+from kcluster.core.coordinators.groups.consumer.group import ResolvedPattern
 from kcluster.core.coordinators.groups.consumer.member import ConsumerMember
 from kcluster.core.coordinators.groups.share.group import ShareGroup, Subscription
 from kcluster.core.metadata import records as r
@@ -381,6 +382,8 @@ def consumer_steps(bench: Bench, members: dict[str, ConsumerMember], assignor: s
         member = replace(members[id], assignor=assignor, rebalance_timeout_ms=300_000, epoch=1)
         entries.append(consumer_records.member_entry(GROUP, member))
         entries.append(consumer_records.assignment_entry(GROUP, member))
+    for pattern in sorted({member.pattern for member in members.values() if member.pattern}):
+        entries.append(consumer_records.pattern_entry(GROUP, pattern, ResolvedPattern((), 0, 0)))
     bench.store(entries)
     describe = ConsumerGroupDescribeRequest(group_ids=[GROUP])
     heartbeat_steps(bench, "ConsumerGroupHeartbeat", list(members), heartbeat, describe)

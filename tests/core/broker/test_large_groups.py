@@ -96,7 +96,8 @@ def test_a_change_of_one_member_does_not_go_through_the_subscriptions_of_all(
     assert cost(topics=300) - cost(topics=100) < 100 * members
 
 
-def test_patterns_are_matched_only_against_new_topics() -> None:
+@pytest.mark.parametrize("is_loaded", [False, True], ids=["running", "loaded"])
+def test_a_heartbeat_matches_patterns_only_against_new_topics(is_loaded: bool) -> None:
     patterns = 20
 
     def cost(topics: int) -> int:
@@ -104,6 +105,8 @@ def test_patterns_are_matched_only_against_new_topics() -> None:
         create_topics(queue, range(topics))
         for number in range(patterns):
             queue.ask(consumer_heartbeat(f"m{number}", subscribed_topic_regex=f"x{number}.*"), 1)
+        if is_loaded:
+            queue.elect(OFFSETS_ID, 1)
         create_topics(queue, range(topics, topics + 1))
         return cost_of_request(queue, consumer_heartbeat("new", subscribed_topic_regex="x0.*"))
 

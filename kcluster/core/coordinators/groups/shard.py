@@ -63,6 +63,7 @@ class GroupShard(GroupTable):
             self.forget_if_unused(existing_group)
         for consumer_group in self.consumer_groups():
             transitions.restart_deadlines(self, consumer_group, turn)
+            transitions.prepare_patterns(self, consumer_group, turn)
         for group in self.classic_groups():
             if group.members and group.leader is None:
                 rebalance.rebalance_or_complete_join(

@@ -10,6 +10,7 @@ Based on KIP-848 (SubscribedTopicRegex) and Kafka's TopicRegexResolver.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
+from contextlib import suppress
 from typing import Any, Final
 
 from kcluster.errors import ApiError, ErrorCode
@@ -55,6 +56,12 @@ class PatternMatcher:
         self._topics: set[str] = set()
         self._matches: dict[str, list[str]] = {}
         """For each pattern, the sorted names in `_topics` that match it."""
+
+    def prepare(self, pattern: str, topics: Iterable[str]) -> None:
+        """Match one more pattern in advance, so that `match_all` has less to do. An invalid pattern
+        is ignored."""
+        with suppress(ApiError):
+            self.match_all({*self._matches, pattern}, topics, None)
 
     def match_all(
         self, patterns: Collection[str], topics: Iterable[str], may_see_topic: MaySeeTopic

@@ -225,6 +225,20 @@ def _resolve_patterns(update: GroupUpdate, turn: Turn, may_see_topic: patterns.M
             update.add_records(pattern_entry(group.id, pattern, resolved))
 
 
+def prepare_patterns(table: GroupTable, group: ConsumerGroup, turn: Turn) -> None:
+    """Match the patterns of a group that was loaded, in several turns if there are many topics.
+    The group's heartbeats wait for this, because the first one would do all of it at once."""
+
+    def prepare(pattern: str, later_turn: Turn) -> None:
+        if not group.is_dead:
+            topics = table.image().topics
+            table.decisions.count_work(later_turn, len(topics))
+            group.pattern_matcher.prepare(pattern, topics)
+
+    for pattern in group.stored_state.patterns:
+        table.decisions.run(turn, group.id, partial(prepare, pattern))
+
+
 def bump_epoch(update: GroupUpdate, turn: Turn, cause: str, *, always: bool) -> None:
     """Begin the group's next epoch if `always`, or if the topics that it subscribes to changed."""
     group = update.group
