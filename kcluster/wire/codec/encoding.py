@@ -22,6 +22,7 @@ from kcluster.wire.codec.fields import (
     ERROR_FIELDS,
     Message,
     MessageField,
+    SharedStruct,
     Struct,
     fields_of,
     flexible_versions,
@@ -312,7 +313,7 @@ class _EncoderGenerator:
         with source.indented_block(f"for {item} in {name}:"):
             if isinstance(kind, WireType):
                 self._emit_value(kind, item, w, nullable=False)
-            elif kind.IS_SHARED:
+            elif issubclass(kind, SharedStruct):
                 self._emit_shared_struct(kind, item, w)
             else:
                 self.emit_struct(kind, item, w)

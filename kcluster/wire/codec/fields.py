@@ -26,9 +26,10 @@ class Struct(msgspec.Struct, gc=False):
     collector can ignore them (`gc=False`).
     """
 
-    IS_SHARED: ClassVar[bool] = False
-    """Whether the arrays of a message may have the same instance thousands of times. The encoder
-    then encodes each instance once. Such a struct must have no error code and no records."""
+
+class SharedStruct(Struct, gc=False):
+    """A struct of which the arrays of a message may have the same instance thousands of times. The
+    encoder encodes each instance once. It must have no error code and no records."""
 
 
 class Message(Struct, gc=False):

@@ -16,7 +16,7 @@ from __future__ import annotations
 from typing import Annotated
 
 from kcluster.wire.apis import ApiMessage
-from kcluster.wire.codec.fields import Struct
+from kcluster.wire.codec.fields import SharedStruct, Struct
 from kcluster.wire.codec.types import ZERO_UUID, Bool, Int8, Int16, Int32, String, Uuid, versions
 
 
@@ -44,9 +44,7 @@ class CreateTopicsRequest(ApiMessage):
     validate_only: Annotated[Bool, versions("1+")] = False
 
 
-class CreatableTopicConfigs(Struct):
-    IS_SHARED = True
-
+class CreatableTopicConfigs(SharedStruct):
     name: Annotated[String, versions("5+")] = ""
     value: Annotated[String | None, versions("5+", nullable="5+")] = ""
     read_only: Annotated[Bool, versions("5+")] = False

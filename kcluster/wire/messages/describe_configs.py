@@ -15,7 +15,7 @@ from __future__ import annotations
 from typing import Annotated
 
 from kcluster.wire.apis import ApiMessage
-from kcluster.wire.codec.fields import Struct
+from kcluster.wire.codec.fields import SharedStruct, Struct
 from kcluster.wire.codec.types import Bool, Int8, Int16, Int32, String, versions
 
 
@@ -38,9 +38,7 @@ class DescribeConfigsSynonym(Struct):
     source: Annotated[Int8, versions("1+")] = 0
 
 
-class DescribeConfigsResourceResult(Struct):
-    IS_SHARED = True
-
+class DescribeConfigsResourceResult(SharedStruct):
     name: Annotated[String, versions("0+")] = ""
     value: Annotated[String | None, versions("0+", nullable="0+")] = ""
     read_only: Annotated[Bool, versions("0+")] = False
