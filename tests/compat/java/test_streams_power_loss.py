@@ -35,7 +35,8 @@ def write_until_counted(cluster, application, name, may_lose_records):
     """Write new words to each partition until each has a committed result of this round. Meanwhile,
     run the aborts that `status` names. Return them."""
     settings = {"bootstrap.servers": cluster.bootstrap, "log_level": 0}
-    producer = Producer(settings)
+    # The leadership moves back meanwhile, and a retry would otherwise write a word twice.
+    producer = Producer({**settings, "enable.idempotence": True})
     consumer = Consumer({**settings, "group.id": "unused", "enable.auto.commit": False})
     consumer.assign([TopicPartition("counts", number, 0) for number in range(PARTITIONS)])
     counted = set()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
 import shutil
 import subprocess
@@ -88,16 +89,22 @@ def fetched(names: Sequence[str], folder: Path) -> Path:
     if shutil.which("java") is None:
         pytest.skip("java is not installed")
     wanted = [folder / f"{'-'.join(coordinate.split(':')[1:])}.jar" for coordinate in names]
-    if all(jar.exists() for jar in wanted):
-        return folder
+    folder.mkdir(parents=True, exist_ok=True)
+    # Several workers of pytest-xdist may need the jars at the same time.
+    with (folder / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not all(jar.exists() for jar in wanted):
+            _copy_with_maven(names, folder)
+    return folder
+
+
+def _copy_with_maven(names: Sequence[str], folder: Path) -> None:
     if shutil.which("mvn") is None:
         pytest.skip(f"{folder} lacks jars, and mvn is not installed")
-    folder.mkdir(parents=True, exist_ok=True)
     file = folder / "pom.xml"
     file.write_text(pom(names))
     copy = ["dependency:copy-dependencies", "-DincludeScope=runtime", f"-DoutputDirectory={folder}"]
     subprocess.run(["mvn", "-q", "-B", "-f", str(file), *copy], check=True, timeout=900)
-    return folder
 
 
 def java(
