@@ -124,7 +124,7 @@ class RealDisk:
         self._ready_syncs: deque[Sync] = deque()
         """The first syncs of files that have not begun, because too many files wait for threads."""
         self._syncing_files = 0
-        """How many descriptors the syncs keep that have begun."""
+        """The number of files that started syncs keep open."""
         self._threads: ThreadPoolExecutor | None = None
         self._deleter: ThreadPoolExecutor | None = None
         """One thread, for deletions that no operation waits for, and for closing replaced files."""

@@ -3,8 +3,8 @@
 Kafka's heartbeats have a thread of their own (`BrokerLifecycleManager`). Here the loop sends them,
 and this thread steps in only when one is overdue. A pause or a kill stops the thread too, and it
 sends nothing over a cut link, so the controller detects those as quickly as without it. The loop
-applies new faults, though, so a link that is cut during a wait stays open until the wait ends. It
-also learns of a restarted controller, which therefore fences a broker that is still waiting.
+applies new faults, though, so a link that is cut during a wait stays open until the wait ends. Only
+the loop learns the address of a restarted controller, so that controller fences a waiting broker.
 
 The loop still gets `ProcessStalled` after a wait that was longer than the session (INV-19), because
 it cannot know whether the messages of this thread have arrived.

@@ -127,7 +127,8 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
         refuse: Respond[ErrorCode],
     ) -> None:
         """Call `handler` with the coordinator shard of a group, like `run_on_shard`, for a request
-        that may cause much work. It waits in the `DecisionQueue` while the broker has enough."""
+        that may cause much work. The request waits in the `DecisionQueue` if this turn has
+        reached its limit of work, or if other decisions are waiting."""
 
         def decide(later_turn: Turn) -> None:
             if self._state.may_serve:
