@@ -116,7 +116,7 @@ test-portable: $(TEST_READY)
 
 # The part of test-portable that takes only a few seconds.
 part-macos: $(TEST_READY)
-	$(AS_MACOS) -n 0 tests/compat/portable tests/processes/datadir/test_workdir.py
+	$(AS_MACOS) -n 0 -m "not extended" tests/compat/portable tests/processes/datadir/test_workdir.py
 
 $(PLAIN_SUITES): test-%: $(TEST_READY)
 	$(PY) -m pytest --suite=$* -v -ra $(SUITE_OPTIONS)

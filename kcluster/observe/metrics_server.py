@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import contextlib
+import socket
+import socketserver
 import threading
 from collections.abc import Iterator
-from typing import Final
+from typing import Any, Final
+from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
 
-from prometheus_client import CollectorRegistry, start_http_server
+from prometheus_client import CollectorRegistry, make_wsgi_app
 from prometheus_client.core import Metric
 
+from kcluster.basics.addresses import format_address
 from kcluster.basics.process_ids import MONITORING_CLIENT_ID
 from kcluster.client.admin import GROUPS_MS, connect_admin
 from kcluster.client.transport.connect import ConnectionTarget
@@ -21,6 +25,7 @@ from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.observe.watch import watch
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect
+from kcluster.world.threaded_server import ThreadedServer
 
 SNAPSHOT_MS: Final = 1_000
 """How often the metrics of the processes are renewed."""
@@ -37,16 +42,41 @@ def serve_metrics(
     with ClusterCollector(cluster) as collector:
         registry.register(collector)
         try:
-            server, thread = start_http_server(port, host, registry)
+            server = _MetricsServer(host, port, registry)
         except OSError as error:
             what = f"cannot listen on port {port} of {host}"
             raise UsageError(what, str(error.strerror), "kcluster metrics --port 0") from None
         with server:
+            thread = threading.Thread(target=server.serve_forever, daemon=True)
+            thread.start()
             try:
-                yield f"http://{host}:{server.server_address[1]}/metrics", collector
+                yield f"http://{format_address(host, server.server_port)}/metrics", collector
             finally:
                 server.shutdown()
                 thread.join()
+
+
+class _MetricsServer(ThreadedServer, WSGIServer):
+    """Takes the place of prometheus_client's `start_http_server`, which looks up the name of its
+    own address. That can take over 30 s on a Mac (actions/setup-python, issue 1223)."""
+
+    def __init__(self, host: str, port: int, registry: CollectorRegistry) -> None:
+        infos = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+        family, _, _, _, address = infos[0]
+        self.address_family = family
+        self.server_name = host
+        super().__init__((str(address[0]), port), _QuietHandler)
+        self.set_app(make_wsgi_app(registry))
+
+    def server_bind(self) -> None:
+        socketserver.TCPServer.server_bind(self)  # `HTTPServer` would add the lookup.
+        self.server_port = self.server_address[1]
+        self.setup_environ()
+
+
+class _QuietHandler(WSGIRequestHandler):
+    def log_message(self, format: str, *args: Any) -> None:
+        """Requests are not logged."""
 
 
 class ClusterCollector:

@@ -22,6 +22,7 @@ from kcluster.basics.extras import EXTRAS, install_command, package_name
 from kcluster.basics.limits import DEFAULT_BROKERS
 from kcluster.basics.release import describe_release
 from kcluster.processes.network.socket_directory import SOCKET_PATH_MAX, socket_parent_dirs
+from kcluster.world import psutil_queries
 from kcluster.world.descriptors import divide_descriptors, lowest_limit
 from kcluster.world.process_table import POLL_S
 
@@ -218,9 +219,11 @@ def check_disk(data_dir: Path) -> Iterator[DoctorFinding]:
 
 
 def check_memory() -> Iterator[DoctorFinding]:
-    import psutil  # noqa: PLC0415
-
-    free_bytes = psutil.virtual_memory().available
+    free_bytes = psutil_queries.available_memory_bytes()
+    if free_bytes is None:
+        text = "unknown: psutil cannot tell how much is available; a broker needs 60 MB or more"
+        yield DoctorFinding("memory", WARNING, text)
+        return
     text = f"{_format_size(free_bytes)} available"
     if free_bytes < MEMORY_LOW:
         hint = "kcluster up --brokers 1, or stop another program"

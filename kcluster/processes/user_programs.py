@@ -27,18 +27,13 @@ import socket
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, Final
 
 from kcluster.basics import clock, interpreter, open_files
 from kcluster.errors import InvalidInput
-
-if TYPE_CHECKING:
-    import psutil
-
-P = TypeVar("P")
-T = TypeVar("T")
+from kcluster.world import psutil_queries
 
 MARK: Final = "KCLUSTER_PROGRAM"
 FOREGROUND: Final = "foreground/"
@@ -145,7 +140,7 @@ class ProgramRunner:
 
     def is_running(self, process: subprocess.Popen[bytes]) -> bool:
         """Whether a program, or one of its descendants, still runs."""
-        return process.poll() is None or bool(_find_marked_processes(self._marks[process]))
+        return process.poll() is None or any(_find_marked_pids(self._marks[process]))
 
     def terminate(self, process: subprocess.Popen[bytes]) -> int | None:
         """Return the exit code of a program that has exited.
@@ -169,15 +164,14 @@ class ProgramRunner:
 
     def rss_bytes(self) -> int:
         """The memory of all processes of the programs."""
-        processes = _find_marked_processes(self._mark)
-        return sum(_map_live_processes(processes, lambda process: process.memory_info().rss))
+        return sum(psutil_queries.rss_bytes(pid) or 0 for pid in _find_marked_pids(self._mark))
 
     def cpu_time_s(self) -> float:
         """The processor time that the running processes of the programs have used.
 
         It includes the time of their children that have ended."""
-        processes = _find_marked_processes(self._mark)
-        return sum(_map_live_processes(processes, lambda process: sum(process.cpu_times()[:4])))
+        pids = _find_marked_pids(self._mark)
+        return sum(psutil_queries.cpu_time_s(pid, with_children=True) or 0 for pid in pids)
 
     def close(self) -> None:
         """Kill all programs that run, and all processes of the programs in the background.
@@ -244,40 +238,34 @@ def shell_exit_code(status: int) -> int:
     return status if status >= 0 else SIGNALLED - status
 
 
-def _map_live_processes(processes: Iterable[P], function: Callable[[P], T]) -> list[T]:
-    """Call `function` for each process and return the results, skipping processes that have exited
-    meanwhile."""
-    import psutil  # noqa: PLC0415 - `kcluster run` rarely needs it, and it takes 36 ms
-
-    results = []
-    for process in processes:
-        with contextlib.suppress(psutil.Error, OSError):
-            results.append(function(process))
-    return results
+def _find_marked_pids(env_marker: str) -> Iterator[int]:
+    """Yield the running processes whose environment variable KCLUSTER_PROGRAM begins with
+    `env_marker`. Each comes right after its check, before another process can get its pid."""
+    for pid in psutil_queries.all_pids() or []:
+        environment = psutil_queries.environment_of(pid) or {}
+        if environment.get(MARK, "").startswith(env_marker):
+            yield pid
 
 
-def _find_marked_processes(env_marker: str) -> list[psutil.Process]:
-    """Return the running processes whose environment variable KCLUSTER_PROGRAM begins with
-    `env_marker`."""
-    import psutil  # noqa: PLC0415 - see `_map_live_processes`
-
-    processes = _map_live_processes(psutil.pids(), psutil.Process)
-    marks = _map_live_processes(processes, lambda process: (process, process.environ().get(MARK)))
-    return [process for process, value in marks if value and value.startswith(env_marker)]
+def _signal_if_running(target: int, number: int) -> None:
+    with contextlib.suppress(OSError):
+        os.kill(target, number)
 
 
 def _signal_marked_processes(env_marker: str, targets: Collection[int], number: int) -> bool:
     """Send a signal to the pids and process groups in `targets`, and to all other processes whose
     variable KCLUSTER_PROGRAM begins with `env_marker`. Returns whether a process with that mark was
     running."""
-    _map_live_processes(targets, lambda target: os.kill(target, number))
-
-    def signal_remaining_process(process: psutil.Process) -> None:
-        if number == signal.SIGKILL or not {process.pid, -os.getpgid(process.pid)} & set(targets):
-            process.send_signal(number)
-
-    _map_live_processes(marked := _find_marked_processes(env_marker), signal_remaining_process)
-    return bool(marked)
+    for target in targets:
+        _signal_if_running(target, number)
+    has_found = False
+    for pid in _find_marked_pids(env_marker):
+        has_found = True
+        with contextlib.suppress(OSError):  # The process has exited.
+            has_got_signal = pid in targets or -os.getpgid(pid) in targets
+            if number == signal.SIGKILL or not has_got_signal:
+                os.kill(pid, number)
+    return has_found
 
 
 def _kill_marked_processes(env_marker: str, targets: Collection[int]) -> None:
@@ -292,8 +280,9 @@ def _clean_up_programs(directory: str, mark: str, *pids: str) -> None:
     The guard calls this when the parent process has died. A program in the foreground gets only
     SIGTERM, so it decides by itself how it exits."""
     targets = list(map(int, pids))
-    in_foreground = [pid for pid in targets if pid > 0]
-    _map_live_processes(in_foreground, lambda pid: os.kill(pid, signal.SIGTERM))
+    for pid in targets:
+        if pid > 0:
+            _signal_if_running(pid, signal.SIGTERM)
     _kill_marked_processes(mark, [pid for pid in targets if pid < 0])
     shutil.rmtree(directory, ignore_errors=True)  # noqa: TID251 - the runner has made it
 

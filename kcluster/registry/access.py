@@ -102,7 +102,7 @@ class RegistryAccessControl:
             user = self._user_from_certificate(connection)
         if security.has_acls:
             operation = Operation.WRITE if is_write else Operation.READ
-            self._authorize(AclSubject(user, connection.getpeername()[0]), operation)
+            self._authorize(AclSubject(user, _client_host(connection)), operation)
 
     # --- who calls ------------------------------------------------------------------------
 
@@ -222,3 +222,11 @@ def _parse_basic_auth(value: str) -> tuple[str, str]:
 
 def _authentication_error(why: str) -> RegistryError:
     return RegistryError(RegistryErrorCode.NOT_AUTHENTICATED, why)
+
+
+def _client_host(connection: socket.socket) -> str:
+    try:
+        return str(connection.getpeername()[0])
+    except OSError:
+        message = "The client has closed its connection, so its address is unknown."
+        raise RegistryError(RegistryErrorCode.NOT_PERMITTED, message) from None

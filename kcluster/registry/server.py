@@ -28,6 +28,7 @@ from kcluster.registry.routes import SchemasTopicAccess, find_route
 from kcluster.registry.store import SchemaStore
 from kcluster.world.host_header import is_own_host
 from kcluster.world.http_body import MalformedBodyError, read_body_parts
+from kcluster.world.tcp.accept import accept_connection
 
 if TYPE_CHECKING:
     from kcluster.client.transport.connect import ConnectionTarget
@@ -88,8 +89,7 @@ def serve(
         for key, _ in selector.select():
             free.acquire()
             try:
-                connection, _ = key.data.accept()
-                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                connection, _ = accept_connection(key.data)
                 threading.Thread(target=serve_and_release, args=(connection,), daemon=True).start()
             except (OSError, RuntimeError):
                 # The client has left, or the process has no descriptor or thread to spare.

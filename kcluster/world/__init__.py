@@ -16,8 +16,10 @@ faulty_disk              a disk that can fail: with disk_faults for users, and f
                          which failpoints_file passes to a process
 platform, process_table  what only Linux offers for this process and its files, and for other
                          processes, each with a fallback for other systems
+psutil_queries           all calls of psutil, whose failures make a figure unknown
 descriptors, resource_shortages
                          file descriptors, and resources that are nearly used up
+threaded_server          the base of the HTTP servers for metrics and for the results of `test-app`
 host_header              checks the header `Host` of HTTP requests
 http_body                reads their bodies, also in chunks
 """

@@ -16,6 +16,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from kcluster.world import psutil_queries
 from kcluster.world.platform import IS_LINUX
 
 if TYPE_CHECKING:  # most commands need neither, and the import is slow
@@ -149,12 +150,7 @@ def is_suspended(pid: int, *, portable: bool = False) -> bool:
         except (OSError, IndexError):
             if IS_LINUX:
                 return False
-    import psutil  # noqa: PLC0415  (36 ms to import)
-
-    try:
-        return psutil.Process(pid).status() in (psutil.STATUS_STOPPED, psutil.STATUS_TRACING_STOP)
-    except psutil.Error:
-        return False
+    return bool(psutil_queries.is_suspended(pid))
 
 
 def await_suspended(pid: int) -> None:
@@ -164,12 +160,14 @@ def await_suspended(pid: int) -> None:
         with contextlib.suppress(ChildProcessError):
             os.waitid(os.P_PID, pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
             return
-    while is_alive(pid) and not is_suspended(pid):  # it is no child of this process
+    # An unknown state ends the wait too. macOS suspends the process before `kill` returns (xnu:
+    # `psignal_internal` in kern_sig.c).
+    while psutil_queries.is_active(pid):
         time.sleep(0.001)
 
 
 def rss_bytes(pid: int, *, portable: bool = False) -> int:
-    """The resident memory of a process, or 0 when it has exited."""
+    """The resident memory of a process, or 0 when it has exited or the figure is unknown."""
     if not portable:
         try:
             pages = _read_proc_file(pid, "statm").split()[1]
@@ -177,16 +175,12 @@ def rss_bytes(pid: int, *, portable: bool = False) -> int:
         except (OSError, IndexError, ValueError):
             if IS_LINUX:
                 return 0
-    import psutil  # noqa: PLC0415  (36 ms to import)
-
-    try:
-        return int(psutil.Process(pid).memory_info().rss)
-    except psutil.Error:
-        return 0
+    return psutil_queries.rss_bytes(pid) or 0
 
 
 def cpu_ms(pid: int, *, portable: bool = False) -> int:
-    """The user and system time that a process has used, or 0 when it has exited."""
+    """The user and system time that a process has used, or 0 when it has exited or the figure is
+    unknown."""
     if not portable:
         try:
             ticks = sum(map(int, _stat_fields(pid)[11:13]))
@@ -194,13 +188,7 @@ def cpu_ms(pid: int, *, portable: bool = False) -> int:
         except (OSError, IndexError, ValueError):
             if IS_LINUX:
                 return 0
-    import psutil  # noqa: PLC0415  (36 ms to import)
-
-    try:
-        times = psutil.Process(pid).cpu_times()
-        return int((times.user + times.system) * 1000)
-    except psutil.Error:
-        return 0
+    return int((psutil_queries.cpu_time_s(pid) or 0) * 1000)
 
 
 def has_file_open(pid: int, path: str | Path, *, portable: bool = False) -> bool:
@@ -217,16 +205,10 @@ def has_file_open(pid: int, path: str | Path, *, portable: bool = False) -> bool
                         return True
         if IS_LINUX:
             return False
-    import psutil  # noqa: PLC0415  (36 ms to import)
-
     wanted_path = os.path.realpath(path)  # on macOS, /tmp is a link
-    try:
-        process = psutil.Process(pid)
-        if Path(wanted_path).is_dir():
-            return bool(process.cwd() == wanted_path)
-        return any(file.path == wanted_path for file in process.open_files())
-    except psutil.Error:
-        return False
+    if Path(wanted_path).is_dir():
+        return psutil_queries.working_directory(pid) == wanted_path
+    return wanted_path in (psutil_queries.open_paths(pid) or [])
 
 
 def kill_if_holding_file(pid: int, path: str | Path, *, portable: bool = False) -> bool:

@@ -42,7 +42,7 @@ def _processes(place: Path) -> list[psutil.Process]:
     """All processes that have inherited this temporary directory, except for this one."""
     processes = []
     for process in psutil.process_iter():
-        with suppress(psutil.Error):
+        with suppress(psutil.Error, SystemError):  # See kcluster/world/psutil_queries.py.
             if process.pid != os.getpid() and process.environ().get("TMPDIR") == str(place):
                 processes.append(process)
     return processes

@@ -6,6 +6,7 @@ import os
 import select
 import stat
 
+from kcluster.basics import clock
 from kcluster.client.consumer import Consumer
 
 MEMBER_POLL_MS = 100
@@ -31,11 +32,11 @@ class OutputPipe:
     def has_lost_reader(self, *, after_write: bool) -> bool:
         """Find out whether the pipe is closed, and keep the result in `is_closed`."""
         if self._is_pipe:
-            poller = select.poll()
-            poller.register(1, select.POLLERR)
             is_first_write = after_write and not self._has_written
             self._has_written |= after_write
-            self.is_closed = bool(poller.poll(FIRST_READ_MS if is_first_write else 0))
+            if is_first_write:
+                clock.wait_until(_is_output_closed, FIRST_READ_MS / 1000)
+            self.is_closed = _is_output_closed()
         return self.is_closed
 
     def check(self, consumer: Consumer, *, after_write: bool = False) -> None:
@@ -51,3 +52,12 @@ class OutputPipe:
                     for tp in group.offsets.uncommitted
                 }
                 group.commit(kept, consumer._now_ms())
+
+
+def _is_output_closed() -> bool:
+    """Whether nobody can read from the pipe or socket of standard output any more."""
+    poller = select.poll()
+    # macOS watches a descriptor only for reading or writing, and so not at all for a mask of
+    # POLLERR alone (xnu: `poll_nocancel` in sys_generic.c). It reports POLLHUP, and Linux POLLERR.
+    poller.register(1, select.POLLOUT)
+    return any(events & (select.POLLERR | select.POLLHUP) for _, events in poller.poll(0))

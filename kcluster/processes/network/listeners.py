@@ -28,7 +28,7 @@ from kcluster.supervisor_client.listener_options import (
 )
 from kcluster.supervisor_client.option_names import option_name, start_hint
 from kcluster.wire.bus.control import Up
-from kcluster.world import platform
+from kcluster.world import platform, psutil_queries
 from kcluster.world.tcp.acceptor import ListenAddress
 
 BRIDGES: Final = re.compile(r"docker\d+|docker_gwbridge|br-[0-9a-f]{12}|podman\d+|cni-podman\d+")
@@ -195,7 +195,7 @@ def check_hosts_bindable(cluster: ClusterFile) -> None:
             if isinstance(error, socket.gaierror):
                 why = f"the name cannot be resolved: {error.strerror}"
             elif error.errno in (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT):
-                why = f"its addresses are {', '.join(local_addresses())}"
+                why = f"its addresses are {', '.join(local_addresses()) or 'unknown'}"
             else:
                 why = error.strerror or str(error)
             what = f"{option_name(name)} {host}: that is not an address of this machine"
@@ -231,14 +231,11 @@ def _interface_addresses() -> Iterator[tuple[str, str]]:
 
     Additional networks of Docker (`br-...`) come last, because they may be removed. Link-local
     addresses are left out: they need an interface."""
-    import psutil  # noqa: PLC0415 - 36 ms that only few starts need
-
-    interfaces = psutil.net_if_addrs()
-    for name in sorted(interfaces, key=lambda name: (name.startswith("br-"), name)):
-        for address in interfaces[name]:
-            is_usable_ipv6 = address.family == socket.AF_INET6 and "%" not in address.address
-            if address.family == socket.AF_INET or is_usable_ipv6:
-                yield name, address.address
+    addresses = psutil_queries.interface_addresses() or []
+    addresses.sort(key=lambda one: (one.interface.startswith("br-"), one.interface))
+    for interface, address in addresses:
+        if "%" not in address:
+            yield interface, address
 
 
 # --- notes that `up` prints -----------------------------------------------------------------

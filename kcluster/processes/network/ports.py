@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import fcntl
 import os
@@ -11,7 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import BinaryIO
 
-from kcluster.world import platform
+from kcluster.world import platform, psutil_queries
 from kcluster.world.tcp.acceptor import ABSENT
 
 CLAIMS = "/tmp/kcluster-ports-{uid}"
@@ -128,10 +127,7 @@ def _bind_error(host: str, port: int) -> OSError | None:
 
 def describe_port_owner(port: int) -> str:
     """The process that uses the port, as " (pid 812, java)". Empty when that cannot be found."""
-    with contextlib.suppress(Exception):  # the error message is useful without it, too
-        import psutil  # noqa: PLC0415 - takes 36 ms
-
-        for connection in psutil.net_connections("tcp"):
-            if connection.status == "LISTEN" and connection.laddr.port == port and connection.pid:
-                return f" (pid {connection.pid}, {psutil.Process(connection.pid).name()})"
+    pid = (psutil_queries.listening_pids() or {}).get(port)
+    if pid and (name := psutil_queries.process_name(pid)):
+        return f" (pid {pid}, {name})"
     return ""

@@ -10,7 +10,7 @@ import socket
 from collections.abc import Iterable
 
 from kcluster.tools.bench.connection import CONNECT_S, Address
-from kcluster.world import process_table
+from kcluster.world import process_table, psutil_queries
 
 
 def find_broker_pids(brokers: Iterable[Address]) -> dict[Address, int]:
@@ -18,16 +18,7 @@ def find_broker_pids(brokers: Iterable[Address]) -> dict[Address, int]:
 
     Brokers that run on another machine, or belong to another user, are left out.
     """
-    import psutil  # noqa: PLC0415 - 36 ms
-
-    try:
-        pids = {
-            listener.laddr.port: listener.pid
-            for listener in psutil.net_connections("tcp")
-            if listener.status == psutil.CONN_LISTEN and listener.pid
-        }
-    except psutil.Error:
-        return {}
+    pids = psutil_queries.listening_pids() or {}
     local = [address for address in brokers if address[1] in pids and _is_local_address(address)]
     return {(host, port): pids[port] for host, port in local}
 

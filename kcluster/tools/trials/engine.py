@@ -19,7 +19,6 @@ from pathlib import Path
 from typing import Final, Unpack
 
 import msgspec
-import psutil
 from msgspec.structs import replace
 
 from kcluster.basics import open_files
@@ -46,9 +45,11 @@ from kcluster.tools.trials.runs.reference_runs import is_batch_job, run_referenc
 from kcluster.tools.trials.runs.run import ProgramExited, RunsCancelled
 from kcluster.tools.trials.runs.shared_setup import SharedSetup
 from kcluster.tools.trials.scheduling.trial_runner import TrialRunner, run_in_parallel
-from kcluster.world import platform
+from kcluster.world import platform, psutil_queries
 
 CLUSTER_BYTES: Final = 150 << 20
+ASSUMED_MEMORY_BYTES: Final = 2 << 30
+"""How much memory counts as available when the real figure is unknown."""
 RUNS_PER_PROCESSOR: Final = 5
 """A run mostly waits."""
 RUN_DESCRIPTORS: Final = 40
@@ -314,7 +315,8 @@ def _max_parallel_runs(setup: SharedSetup, reference: History | None = None) -> 
     processor time that a run without faults has needed."""
     plan = setup.plan
     reference = reference or History()
-    fitting = psutil.virtual_memory().available * 2 // 3 // (reference.rss_bytes + CLUSTER_BYTES)
+    memory_bytes = psutil_queries.available_memory_bytes() or ASSUMED_MEMORY_BYTES
+    fitting = memory_bytes * 2 // 3 // (reference.rss_bytes + CLUSTER_BYTES)
     if setup.has_database_per_run:
         fitting = min(fitting, dependencies.DATABASES_MAX)
     starts = plan.timeout / STARTS_PER_TIMEOUT / max(reference.processor_s, 0.1)

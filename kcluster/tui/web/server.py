@@ -104,7 +104,14 @@ class TuiWebServer:
         )
         application.on_response_prepare.append(_add_headers)
         application.on_shutdown.append(self._close_tabs)
-        runner = web.AppRunner(application, access_log=None, shutdown_timeout=tab.END_S + 2)
+        runner = web.AppRunner(
+            application,
+            access_log=None,
+            shutdown_timeout=tab.END_S + 2,
+            # macOS refuses this option for a connection that is already reset, and aiohttp would
+            # print a traceback. The heartbeats of the websocket find a browser that has gone.
+            tcp_keepalive=False,
+        )
         await runner.setup()
         try:
             await web.SockSite(runner, listener).start()

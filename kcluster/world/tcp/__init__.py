@@ -2,6 +2,7 @@
 
 kafka_server                all connections of a broker, and the limits that they share: begin here
 acceptor                    the listening sockets
+accept                      accepts one connection, also for the HTTP servers
 connection                  cuts the bytes of one client into requests, and sends the responses
 socket_stream               the bytes of a socket
 tls_stream, tls_handshakes  the bytes of a connection with TLS, and how it begins

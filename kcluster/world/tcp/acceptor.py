@@ -22,6 +22,7 @@ import msgspec
 from kcluster.basics import open_files
 from kcluster.core.turn import Listener, RequestOrigin
 from kcluster.world.epoll_loop import Cancellable, Loop
+from kcluster.world.tcp.accept import accept_connection
 
 BACKLOG: Final = 1024
 
@@ -139,7 +140,7 @@ class Acceptor:
         The loop calls this once in each iteration, so that a client that opens hundreds of
         connections does not delay the requests of others."""
         try:
-            accepted, address = listening.accept()
+            accepted, client_host = accept_connection(listening)
             local = accepted.getsockname()[0]
         except OSError as error:
             # Any other error concerns only this connection, which its client has closed already.
@@ -148,23 +149,19 @@ class Acceptor:
             return
         if open_files.is_reserved(accepted.fileno()):
             accepted.close()
-            self._refused(address[0], NO_DESCRIPTOR)
+            self._refused(client_host, NO_DESCRIPTOR)
             return
         accepted.setblocking(False)
-        with contextlib.suppress(OSError):
-            # macOS refuses options (EINVAL) once the client has reset the connection. The next read
-            # then shows its end.
-            accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._on_accepted(accepted, RequestOrigin(address[0], local, listener))
+        self._on_accepted(accepted, RequestOrigin(client_host, local, listener))
 
     def _refuse_connection(self, listening: socket.socket) -> None:
         """Accept and close the first connection in the backlog, with the reserved descriptor."""
         if self._reserve >= 0:
             os.close(self._reserve)
             with contextlib.suppress(OSError):
-                accepted, address = listening.accept()
+                accepted, client_host = accept_connection(listening)
                 accepted.close()
-                self._refused(address[0], NO_DESCRIPTOR)
+                self._refused(client_host, NO_DESCRIPTOR)
             self._reserve = _open_reserve_descriptor()
         if self._reserve < 0:
             # The listening sockets stay readable, so without a pause the loop would be busy here.

@@ -6,20 +6,29 @@
     limits      a program starts with a soft limit of 256 open files
     sysctl      tells the id of this boot
     sockets     a loopback address and a wildcard can share a port; options of a connection that was
-                reset are refused; 127.0.0.1 is the only IPv4 loopback address; unix sockets have
-                short paths, no abstract names and no SOCK_SEQPACKET
+                reset are refused, and on IPv6 `accept` gives no address for it; 127.0.0.1 is the
+                only IPv4 loopback address; unix sockets have short paths, no abstract names and no
+                SOCK_SEQPACKET
+    poll        watches a descriptor only for reading or writing, and reports POLLHUP for a pipe
+                without a reader
+    names       a reverse lookup by kcluster fails; on a real Mac it can take over 30 s
+    psutil      cannot tell the available memory, nor the environment of the process 1
 
 Not imitated: kqueue, the flush of a drive by F_FULLFSYNC, the dangers of a fork, the limits of
 buffers and backlogs, psutil without root, and `sys.platform`, which other packages use as well.
 
-Sources: apple-oss-distributions/xnu, bsd/netinet/in_pcb.c (ports), bsd/kern/uipc_socket.c (options)
-and bsd/sys/un.h (paths); mkapfs(8) (case).
+Sources: apple-oss-distributions/xnu, bsd/netinet/in_pcb.c (ports), bsd/kern/uipc_socket.c
+(options), bsd/netinet/tcp_usrreq.c (accept), bsd/kern/sys_generic.c (poll) and bsd/sys/un.h
+(paths); mkapfs(8) (case); actions/setup-python, issue 1223 (names); giampaolo/psutil, issues 2853
+and 2854.
 """
 
 from __future__ import annotations
 
 import builtins
+import contextlib
 import errno
+import importlib.machinery
 import io
 import os
 import resource
@@ -30,7 +39,7 @@ import socket
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from types import SimpleNamespace
+from types import FunctionType, ModuleType, SimpleNamespace
 from typing import Any
 
 LINUX_ONLY = {
@@ -51,10 +60,17 @@ SOCKET_PATH_MAX = 103
 TCP_CLOSE = 7
 """`TCP_INFO` begins with this state when a connection has been reset."""
 TCP_LISTEN = "0A"
+POLL_FILTERS = select.POLLIN | select.POLLPRI | select.POLLHUP | select.POLLOUT
+"""`poll` ignores a descriptor whose mask has none of these events."""
+
+BREAKS_PSUTIL = "KCLUSTER_TEST_BREAKS_PSUTIL"
+"""With this environment variable, each call of psutil by kcluster fails."""
 
 _open = os.open
 _lstat = os.lstat
 _listdir = os.listdir
+_poll = select.poll
+_accept = socket.socket.accept
 _bind = socket.socket.bind
 _setsockopt = socket.socket.setsockopt
 
@@ -70,11 +86,17 @@ def imitate() -> None:
     _imitate_files()
     socket.socket.bind = _bind_as_macos  # type: ignore[method-assign, assignment]
     socket.socket.setsockopt = _setsockopt_as_macos  # type: ignore[method-assign, assignment]
+    socket.socket.accept = _accept_as_macos  # type: ignore[method-assign, assignment]
+    select.poll = _PollAsMacos  # type: ignore[misc, assignment]
+    for name in ("getfqdn", "gethostbyaddr", "getnameinfo"):
+        setattr(socket, name, _failing_for_kcluster(getattr(socket, name), _ReverseLookupError))
+    sys.meta_path.insert(0, _PsutilFinder())
 
     from kcluster.basics import interpreter
-    from kcluster.world import platform
+    from kcluster.world import platform, process_table
 
-    platform.IS_LINUX = False
+    platform.IS_LINUX = process_table.IS_LINUX = False
+    process_table.io = SimpleNamespace(FileIO=_with_actual_path(io.FileIO))
     platform.SYSCTL = str(Path(__file__).with_name("sysctl"))
     command = interpreter.python_command
     interpreter.python_command = lambda module, *words: command(
@@ -211,9 +233,107 @@ def _listens(family: int, host: str, port: int) -> bool:
     return any(line.split()[1:4:2] == [f"{wanted}:{port:04X}", TCP_LISTEN] for line in lines)
 
 
+def _is_reset(connection: socket.socket) -> bool:
+    if connection.family == socket.AF_UNIX or connection.type != socket.SOCK_STREAM:
+        return False
+    state = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0]
+    return state == TCP_CLOSE and connection.getsockname()[1] != 0
+
+
+def _accept_as_macos(self: socket.socket) -> tuple[socket.socket, Any]:
+    accepted, address = _accept(self)
+    if self.family == socket.AF_INET6 and _is_reset(accepted):
+        return accepted, None
+    return accepted, address
+
+
 def _setsockopt_as_macos(self: socket.socket, level: int, *option: Any) -> None:
-    if self.family in (socket.AF_INET, socket.AF_INET6) and level == socket.IPPROTO_TCP:
-        state = self.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0]
-        if state == TCP_CLOSE and self.getsockname()[1]:
-            raise OSError(errno.EINVAL, os.strerror(errno.EINVAL))
+    if _is_reset(self):
+        raise OSError(errno.EINVAL, os.strerror(errno.EINVAL))
     _setsockopt(self, level, *option)
+
+
+class _PollAsMacos:
+    def __init__(self) -> None:
+        self._poll = _poll()
+
+    def register(self, descriptor: Any, events: int = POLL_FILTERS) -> None:
+        if events & POLL_FILTERS:
+            self._poll.register(descriptor, events)
+
+    def modify(self, descriptor: Any, events: int) -> None:
+        self.unregister(descriptor)
+        self.register(descriptor, events)
+
+    def unregister(self, descriptor: Any) -> None:
+        with contextlib.suppress(KeyError):  # `register` has ignored it.
+            self._poll.unregister(descriptor)
+
+    def poll(self, timeout: float | None = None) -> list[tuple[int, int]]:
+        results = []
+        for descriptor, events in self._poll.poll(timeout):
+            if events & select.POLLERR:
+                results.append((descriptor, events & select.POLLIN | select.POLLHUP))
+            else:
+                results.append((descriptor, events))
+        return results
+
+
+# --- libraries ----------------------------------------------------------------------------------
+
+
+class _ReverseLookupError(BaseException):
+    """No handler of kcluster can hide this error."""
+
+
+def _failing_for_kcluster(
+    call: Callable[..., Any], error: type[BaseException]
+) -> Callable[..., Any]:
+    """Wrap a function, so that it fails when kcluster calls it, also through a library. The tests
+    can still use it."""
+
+    def wrapped(*arguments: Any, **options: Any) -> Any:
+        frame = sys._getframe(1)
+        while frame is not None:
+            name = str(frame.f_globals.get("__name__"))
+            if name.startswith("kcluster."):
+                raise error(f"{call.__name__} fails in the imitation of macOS")
+            if name.startswith("tests.") and name != __name__:
+                break
+            frame = frame.f_back  # type: ignore[assignment]
+        return call(*arguments, **options)
+
+    return wrapped
+
+
+class _PsutilFinder(importlib.machinery.PathFinder):
+    """Changes psutil once it is imported. Some tests check that it is not imported at all."""
+
+    def find_spec(self, name: str, path: Any = None, target: Any = None) -> Any:
+        if name != "psutil":
+            return None
+        spec = super().find_spec(name, path, target)
+        execute = spec.loader.exec_module
+
+        def execute_and_change(module: ModuleType) -> None:
+            execute(module)
+            _imitate_psutil(module)
+
+        spec.loader.exec_module = execute_and_change
+        return spec
+
+
+def _imitate_psutil(psutil: Any) -> None:
+    real_environ = psutil.Process.environ
+    failing_environ = _failing_for_kcluster(real_environ, SystemError)
+
+    def environ(process: Any) -> Any:
+        return failing_environ(process) if process.pid == 1 else real_environ(process)
+
+    psutil.Process.environ = environ
+    psutil.virtual_memory = _failing_for_kcluster(psutil.virtual_memory, RuntimeError)
+    if BREAKS_PSUTIL in os.environ:
+        psutil.Process.__init__ = _failing_for_kcluster(psutil.Process.__init__, SystemError)
+        for name in psutil.__all__:
+            if isinstance(getattr(psutil, name), FunctionType):
+                setattr(psutil, name, _failing_for_kcluster(getattr(psutil, name), SystemError))

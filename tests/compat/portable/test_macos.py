@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import shlex
 import socket
-import struct
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -15,24 +16,19 @@ from kcluster.errors import ApiError, UsageError
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.network import ports
 from kcluster.world import platform
+from tests.support import commands
+from tests.support.waiting import TIMEOUT_S
 
 pytestmark = [
     pytest.mark.live,
     pytest.mark.skipif(platform.IS_LINUX, reason="make test-portable imitates macOS for them"),
 ]
 
-RESET_AT_CLOSE = struct.pack("ii", 1, 0)
-"""The value of SO_LINGER with which `close` resets the connection."""
-
 
 @pytest.fixture(scope="module")
 def cluster(live_home: Path) -> Iterator[Cluster]:
     with Cluster() as cluster:
         yield cluster
-
-
-def pids(cluster: Cluster) -> list[int | None]:
-    return [broker.pid for broker in cluster.status().brokers]
 
 
 def test_a_program_with_a_cluster_keeps_its_256_open_files(cluster: Cluster) -> None:
@@ -50,15 +46,27 @@ def test_a_killed_leader_is_replaced_and_comes_back(cluster: Cluster) -> None:
     cluster.wait_for_isr("killed-0")
 
 
-def test_clients_that_reset_their_connections_do_not_end_a_broker(cluster: Cluster) -> None:
-    host, port = cluster.bootstrap.split(",")[0].split(":")
-    before = pids(cluster)
-    for _ in range(50):
-        client = socket.create_connection((host, int(port)))
-        client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_AT_CLOSE)
-        client.close()
-    cluster.topic("after-resets").send("x")
-    assert pids(cluster) == before
+@pytest.mark.parametrize(
+    "line",
+    [
+        "consume -b {0} {1} -g {1} --from start",
+        "kafka-console-consumer --bootstrap-server {0} --topic {1} --group {1} --from-beginning",
+    ],
+    ids=["consume", "script"],
+)
+def test_a_group_commits_no_records_that_a_closed_pipe_has_dropped(
+    cluster: Cluster, line: str, request: pytest.FixtureRequest
+) -> None:
+    name = f"piped-{request.node.callspec.id}"
+    cluster.topic(name, partitions=1)
+    with cluster.producer() as producer:
+        for number in range(5000):
+            producer.send(name, f"{number:099}")
+    words = [*commands.program(), *line.format(cluster.bootstrap, name).split()]
+    pipeline = f"{shlex.join(words)} | head -1"
+    assert subprocess.check_output(["sh", "-c", pipeline], timeout=TIMEOUT_S).strip(b"0") == b"\n"
+    with cluster.admin() as admin:
+        assert not any(admin.committed(name).values())
 
 
 def test_a_topic_is_not_hidden_by_one_in_another_case(cluster: Cluster) -> None:

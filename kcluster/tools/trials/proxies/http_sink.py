@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
 import http.server
 import json
-import socketserver
 import threading
 import urllib.parse
 import zlib
@@ -17,6 +15,7 @@ from kcluster.errors import Unhealthy
 from kcluster.tools.trials.dependency_addresses import LOOPBACK
 from kcluster.tools.trials.program_checks.results import GZIP_MAGIC, ResultRecord, inflate, shorten
 from kcluster.world.http_body import MalformedBodyError, read_body_parts
+from kcluster.world.threaded_server import ThreadedServer
 
 BYTES_MAX: Final = 64 << 20
 """The limit for all requests of one run together, both as they are sent and decompressed."""
@@ -28,8 +27,7 @@ _NO_CODINGS: Final = frozenset({"", "identity", "utf-8", "utf8"})
 """Some programs name their character set in Content-Encoding."""
 
 
-class HttpSink(socketserver.ThreadingTCPServer):
-    daemon_threads = True
+class HttpSink(ThreadedServer):
     request_queue_size = 128
 
     def __init__(self) -> None:
@@ -154,11 +152,6 @@ def _is_json(text: str) -> bool:
 class _SinkHandler(http.server.BaseHTTPRequestHandler):
     server: HttpSink
     protocol_version = "HTTP/1.1"
-    disable_nagle_algorithm = True
-
-    def handle(self) -> None:
-        with contextlib.suppress(OSError):  # The relay has reset the connection.
-            super().handle()
 
     def log_message(self, format: str, *args: Any) -> None:
         """The sink prints nothing."""

@@ -18,11 +18,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import IO, Final
 
-import psutil
-
 from kcluster.errors import Unhealthy
 from kcluster.processes.user_programs import ProgramRunner, shell_exit_code
 from kcluster.tools.trials.printing.secret_mask import SecretMask
+from kcluster.world import psutil_queries
 
 OUTPUT_BYTES: Final = 4_000
 OUTPUT_LINES: Final = 8
@@ -33,8 +32,6 @@ BEGINNING_BYTES: Final = 32_000
 """How much of the start of the output is searched for the name of a framework."""
 
 _COLOUR: Final = re.compile(r"\x1b\[[0-9;]*m")
-_list_sockets = getattr(psutil.Process, "net_connections", None) or psutil.Process.connections
-"""psutil 6 has renamed this method."""
 
 
 class ProgramInstance:
@@ -102,17 +99,13 @@ class ProgramInstance:
         """Return the local ports of the connections that the program's processes have to a port."""
         if self._process is None:
             return set()
-        descendants = set()
-        with contextlib.suppress(psutil.Error):
-            descendants = {child.pid for child in psutil.Process(self._process.pid).children(True)}
-        sockets = []
-        for pid in psutil.pids():
-            with contextlib.suppress(psutil.Error, OSError):  # The process has exited.
+        descendants = psutil_queries.descendant_pids(self._process.pid) or []
+        ports: set[int] = set()
+        for pid in psutil_queries.all_pids() or []:
+            with contextlib.suppress(OSError):  # The process has exited.
                 if pid in descendants or os.getsid(pid) == self._process.pid:
-                    sockets += _list_sockets(psutil.Process(pid), "tcp")
-        return {
-            ends.laddr.port for ends in sockets if ends.raddr and ends.raddr.port == server_port
-        }
+                    ports.update(psutil_queries.client_ports(pid, server_port) or [])
+        return ports
 
     def signal(self, number: int) -> None:
         if self._process is not None:
