@@ -34,6 +34,7 @@ def read(file: Path) -> list[tuple[int, bytes]]:
         ("a.json", '[{"a": 1}, {"a": 2}]', "is a JSON document"),
         ("a.jsonl", '{"topic":"t","partition":0,"offset":0,"value":"x"}\n', "-i jsonl"),
         ("a.jsonl", '{"topic":"t","partition":0,"offset":0,"payload":"x"}\n', "kcat -J"),
+        ("a.jsonl", '\n{"Value":"x","Offset":0,"Key":"k","Partition":0}\n', "a.jsonl: line 2 "),
         ("a.CSV", "id;name\n1;tea\n", "begin with a header"),
         ("a.jsonl", '{"sensor": 1, "value": 2}\n{"sensor": 2, "value": 3}\n', ""),
         ("a.jsonl", '[{"a": 1}]\n[{"a": 2}]\n', ""),

@@ -158,6 +158,7 @@ def test_up_warns_when_a_topic_does_not_have_the_records_of_the_file() -> None:
         ("a.csv", "id,item\r\n1,lamp\r\n", "header"),
         ("a.csv", "1,lamp\n2,chair\n", ""),
         ("a.txt", '{"topic":"t","partition":0,"offset":0,"key":null,"payload":"x"}', "kcat -J"),
+        ("a.txt", '{"timestamp": 1767000000, "value": 21.5}', "a.txt: line 1 can be read"),
         ("a.txt", '{"key": 7, "value": 1}\n{"key": {"id": 7}, "value": 1}', ""),
     ],
 )

@@ -31,6 +31,7 @@ from kcluster.client.producer import Producer
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.observe.files import encodings
+from kcluster.observe.files.ambiguous_lines import WholeRecordCheck
 from kcluster.observe.files.jsonl import InputRecord, Parse, parse_record
 from kcluster.observe.files.record_template import expand_escapes
 from kcluster.wire.records.batches import Header
@@ -201,7 +202,7 @@ def produce(
         transaction_timeout_ms=_parse_timeout_ms("--transaction-timeout", transaction_timeout),
     )
     key_bytes = None if key is None else os.fsencode(key)
-    parse = _make_line_parser(input_format, delimiter)
+    parse = _make_line_parser(input_format, delimiter, produce_input.input_name(file))
     schemas = {"key": (key_schema, key_message), "value": (schema, message)}
     if any(pair != (None, None) for pair in schemas.values()):
         from kcluster.registry.record_serde import make_encoding_line_parser
@@ -334,9 +335,12 @@ def _check_transaction(
 # --- from lines to records ------------------------------------------------------------------
 
 
-def _make_line_parser(input_format: InputFormat, delimiter: bytes | None) -> Parse:
+def _make_line_parser(
+    input_format: InputFormat, delimiter: bytes | None, source: str = produce_input.STANDARD_INPUT
+) -> Parse:
     if input_format is InputFormat.JSONL:
-        return lambda line, number: parse_record(line, number) if line.strip() else None
+        check = WholeRecordCheck(source, output.warning, is_format_guessed=False).check
+        return lambda line, number: parse_record(line, number, check) if line.strip() else None
     if delimiter is None:
         return lambda line, number: InputRecord(number, line)
 

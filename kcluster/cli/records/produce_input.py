@@ -13,9 +13,10 @@ from typing import IO, Any
 from kcluster.basics.command_hints import shell_quote
 from kcluster.cli.framework import output
 from kcluster.errors import InvalidInput
-from kcluster.observe.files import record_checks
+from kcluster.observe.files import ambiguous_lines, record_checks
 from kcluster.observe.files.encodings import LINE_BYTES_MAX, LineReader, decode_file, is_binary
 
+STANDARD_INPUT = "the input"
 USE_WHOLE = "--whole writes all of it unchanged as one record"
 
 
@@ -29,12 +30,17 @@ class InputStream:
     skips_empty_lines: bool
 
 
+def input_name(path: Path | None) -> str:
+    """Return what messages call the input that --file names."""
+    return STANDARD_INPUT if path is None or str(path) == "-" else str(path)
+
+
 @contextmanager
 def open_input(path: Path | None) -> Iterator[InputStream]:
     """Open the file of --file, or the standard input for None and `-`. Raises InvalidInput if the
     file cannot be read."""
     if path is None or str(path) == "-":
-        yield InputStream("the input", sys.stdin, skips_empty_lines=path is not None)
+        yield InputStream(STANDARD_INPUT, sys.stdin, skips_empty_lines=path is not None)
         return
     try:
         file = path.open("rb")
@@ -80,7 +86,7 @@ def read_lines(
         is_last = not chunk
         lines = reader.feed(chunk, is_last=is_last)
         if checks_format:
-            filled = [line for line in lines if line.strip()]
+            filled = [(line, at) for at, line in enumerate(lines, number + 1) if line.strip()]
             if filled:
                 checks_format = False
                 warn_of_format(stream.name, filled)
@@ -100,14 +106,17 @@ def read_lines(
             raise problem
 
 
-def warn_of_format(source: str, lines: Sequence[bytes]) -> None:
+def warn_of_format(source: str, numbered_lines: Sequence[tuple[bytes, int]]) -> None:
     """Print a warning if these lines, which become values, seem to have another format."""
+    lines = [line for line, _ in numbered_lines]
     if record_checks.is_json_document(lines):
         what = f"{source} is a JSON document, but each of its lines becomes a record"
         output.warning(f"{what}; {USE_WHOLE}; or {record_checks.ONE_RECORD_A_LINE}")
     elif record_checks.are_envelopes(lines):
         _warn_of_envelopes(source)
-    elif warning := record_checks.other_format_warning(source, lines[0]):
+    elif warning := ambiguous_lines.value_lines_warning(source, numbered_lines):
+        output.warning(f"{warning}; then add -i jsonl; -i lines turns off this warning")
+    elif warning := record_checks.csv_header_warning(source, lines[0]):
         output.warning(warning)
 
 
@@ -124,7 +133,7 @@ def warn_of_value(value: str) -> None:
         )
         output.warning(f"{what}; {fix}")
     elif record_checks.are_envelopes([os.fsencode(value)]):
-        _warn_of_envelopes("the input")
+        _warn_of_envelopes(STANDARD_INPUT)
 
 
 def _warn_of_envelopes(source: str) -> None:

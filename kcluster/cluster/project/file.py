@@ -20,7 +20,7 @@ from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import ApiError, InvalidInput, UsageError
 from kcluster.observe.files.encodings import read_toml
 from kcluster.observe.files.jsonl import InputRecord
-from kcluster.observe.files.record_file import file_format_warning, read_records
+from kcluster.observe.files.record_file import read_records
 from kcluster.observe.files.toml_keys import flatten_table, locate_key, value_as_option_text
 from kcluster.supervisor_client.emulated_release import parse_kafka_release
 from kcluster.supervisor_client.option_names import check_start_configs
@@ -261,12 +261,9 @@ class Project:
     def _read_seed_records(self, topic: str) -> list[InputRecord]:
         with self.errors_with_location("topics", topic, "records"):
             file = self.topics[topic].records
-            records = read_records(self.resolve_path(file), 1) if file else []
-        if not records:
-            return records
-        if warning := file_format_warning(self.resolve_path(file), records):
-            self.warnings.append(warning)
-        return records
+            if not file:
+                return []
+            return read_records(self.resolve_path(file), 1, warn=self.warnings.append)
 
     def _parse_acls(self, index: int, table: t.AclTable) -> list[Acl]:
         named = {kind: name for kind in RESOURCES if (name := getattr(table, kind))}

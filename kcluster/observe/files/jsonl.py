@@ -53,7 +53,9 @@ class _JsonHeader(msgspec.Struct, forbid_unknown_fields=True):
     value_base64: str | msgspec.UnsetType = msgspec.UNSET
 
 
-class _JsonRecord(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
+class JsonRecord(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
+    """The fields of one line."""
+
     value: msgspec.Raw = NOT_GIVEN
     key: msgspec.Raw = NOT_GIVEN
     headers: dict[str, str | None] = {}
@@ -72,24 +74,26 @@ class _JsonRecord(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
     key_decoded: msgspec.Raw = NOT_GIVEN
 
 
-FIELDS: Final = tuple(_JsonRecord.__struct_fields__)
+FIELDS: Final = tuple(JsonRecord.__struct_fields__)
 _NAMES: Final = tuple(f'"{name}"'.encode() for name in FIELDS)
 OTHER_NAMES: Final = {"payload": "value", "message": "value", "ts": "timestamp"}
 """Maps field names of other tools, such as kcat, to the names used here."""
 
-_DECODER: Final = msgspec.json.Decoder(_JsonRecord)
+_DECODER: Final = msgspec.json.Decoder(JsonRecord)
 
 
-def parse_record(line: bytes, number: int) -> InputRecord:
+def parse_record(
+    line: bytes, number: int, check: Callable[[JsonRecord, int], None] | None = None
+) -> InputRecord:
     """Parse one JSON line as a record. Raises UsageError, which names the line, if it is not
-    one."""
+    one. `check` gets the fields and the number of a valid line that has no field `key`."""
     try:
         record = _DECODER.decode(line)
         if record.headers or b"\\u" in line or any(line.count(name) > 1 for name in _NAMES):
             _reject_duplicate_fields(line)
         if not record.value and record.value_base64 is msgspec.UNSET:
             raise ValueError('it has no value; for a tombstone, write {..., "value": null}')
-        return InputRecord(
+        parsed = InputRecord(
             number=number,
             value=_json_field_to_bytes("value", record.value, record.value_base64),
             key=_json_field_to_bytes("key", record.key, record.key_base64),
@@ -105,6 +109,9 @@ def parse_record(line: bytes, number: int) -> InputRecord:
         raise _invalid_line_error(number, _explain_syntax_error(line, str(problem))) from None
     except ValueError as problem:
         raise _invalid_line_error(number, str(problem)) from None
+    if check is not None and not record.key:
+        check(record, number)
+    return parsed
 
 
 def _json_field_to_bytes(
@@ -138,7 +145,7 @@ def _text_or_base64_to_bytes(
         raise ValueError(f"{name}_base64 is not base64: {problem}") from None
 
 
-def _parse_headers(json_record: _JsonRecord) -> list[Header]:
+def _parse_headers(json_record: JsonRecord) -> list[Header]:
     if not json_record.header_list:
         return [(n, None if v is None else v.encode()) for n, v in json_record.headers.items()]
     # `consume` writes both fields. `headers` is for programs that do not know `header_list`.

@@ -53,13 +53,9 @@ def _is_envelope(line: bytes) -> bool:
     )
 
 
-def other_format_warning(source: str, first_line: bytes) -> str:
-    """Return a warning if each line becomes a record value although the input seems to be kcat -J
-    output or CSV with a header. Return "" otherwise. `source` is the name of the input."""
-    names = (parse_json_object(first_line) or {}).keys()
-    if {"topic", "partition", "offset", "payload"} <= names:
-        fix = "jq -c '{key, value: .payload}' converts them"
-        return f"{source} has envelopes of kcat -J, and each whole envelope becomes a value; {fix}"
+def csv_header_warning(source: str, first_line: bytes) -> str:
+    """Return a warning if each line becomes a record value although the input seems to be CSV with
+    a header. Return "" otherwise. `source` is the name of the input."""
     if PurePath(source).suffix.lower() in (".csv", ".tsv") and re.fullmatch(_HEADER, first_line):
         return f"{source} seems to begin with a header, which becomes a record like any other line"
     return ""

@@ -3,13 +3,13 @@ topic."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
 from kcluster.basics.wording import pluralize
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.observe.files import jsonl, record_checks
+from kcluster.observe.files import ambiguous_lines, jsonl, record_checks
 from kcluster.observe.files.encodings import LineReader, compression_error
 
 RECORDS_MAX: Final = 20_000
@@ -17,10 +17,14 @@ FILE_BYTES_MAX: Final = 16 << 20
 """The records are in memory, and are written again for each trial and after each reset."""
 
 
-def read_records(path: Path, min_records: int, hint: str = "") -> list[jsonl.InputRecord]:
+def read_records(
+    path: Path, min_records: int, hint: str = "", warn: Callable[[str], object] = lambda _: None
+) -> list[jsonl.InputRecord]:
     """Read a file with one record per line. If the first line or at least half of the lines look
     like the output of `consume -o jsonl`, all are parsed that way; otherwise each line is a record
-    value. Raises InvalidInput, also for fewer than `min_records` records."""
+    value. Raises InvalidInput, also for fewer than `min_records` records.
+
+    `warn` gets at most one sentence, if the file may be meant otherwise than it is read."""
     try:
         with path.open("rb") as stream:
             content = stream.read(FILE_BYTES_MAX + 1)
@@ -45,13 +49,13 @@ def read_records(path: Path, min_records: int, hint: str = "") -> list[jsonl.Inp
             why = f"it needs between {min_records} and {RECORDS_MAX:,}; a few hundred are best"
             raise InvalidInput(f"it has {pluralize(len(lines), 'record')}", why)
         if texts and record_checks.are_envelopes(texts):
-            return [jsonl.parse_record(*entry) for entry in lines]
+            checker = ambiguous_lines.WholeRecordCheck(str(path), warn, is_format_guessed=True)
+            return [jsonl.parse_record(line, number, checker.check) for line, number in lines]
     except UsageError as error:
         raise error.reworded(f"{path}: {error.what}") from None
+    warning = ambiguous_lines.value_lines_warning(str(path), lines)
+    if texts and not warning:
+        warning = record_checks.csv_header_warning(str(path), texts[0])
+    if warning:
+        warn(warning)
     return [jsonl.InputRecord(number, line) for line, number in lines]
-
-
-def file_format_warning(path: Path, records: Sequence[jsonl.InputRecord]) -> str:
-    """Return a warning if each line of a file became a record value although the file seems to be
-    kcat -J output or CSV with a header. Return "" otherwise."""
-    return record_checks.other_format_warning(str(path), records[0].value or b"")

@@ -9,6 +9,7 @@ However the runs end, `judge` makes the report from those that are over.
 from __future__ import annotations
 
 import contextlib
+import logging
 import math
 import os
 import threading
@@ -29,7 +30,6 @@ from kcluster.client.argument_checks import ArgumentChecker
 from kcluster.cluster import Cluster
 from kcluster.cluster.spec import ClusterSpec, parse_topic_option
 from kcluster.errors import CheckFailed, InvalidInput, NotFound, TimedOut, Unhealthy
-from kcluster.observe.files.record_file import file_format_warning
 from kcluster.processes.datadir.locked_directory import LockedDirectory
 from kcluster.tools.trials.plan import TrialOptions, TrialPlan, read_input_file
 from kcluster.tools.trials.printing import report_formats, report_text
@@ -93,7 +93,9 @@ def run_trials(
 
     Returns the report if the expectation holds. Raises CheckFailed with the text of the verdict if
     it is broken, and Unhealthy if there is no verdict."""
-    report = run_test_plan(TrialPlan(program=program, inputs=inputs, **options))
+    plan = TrialPlan(program=program, inputs=inputs, **options)
+    # A UserWarning would fail the tests of users who turn warnings into errors.
+    report = run_test_plan(plan, warn=logging.getLogger("kcluster.cluster").warning)
     if report.verdict == "ok":
         return report
     kind = CheckFailed if report.verdict == "broken" else Unhealthy
@@ -196,11 +198,13 @@ def _prepare(
     plan: TrialPlan, on_progress: Callable[[str], object], warn: Callable[[str], object]
 ) -> SharedSetup:
     """Read the files and the addresses that the plan names. Raises UsageError."""
-    cluster_spec = _make_cluster_spec(plan, warn)
+    # The cluster of each run reports the warnings of kcluster.toml and its seed files again.
+    cluster_spec = _make_cluster_spec(plan, _without_repeats(warn))
     inputs = [
-        read_input_file("" if plan.feed else topic, file) for topic, file in plan.inputs.items()
+        read_input_file("" if plan.feed else topic, file, warn=warn)
+        for topic, file in plan.inputs.items()
     ]
-    lookups = [read_input_file(topic, file, 1) for topic, file in plan.lookups.items()]
+    lookups = [read_input_file(topic, file, 1, warn) for topic, file in plan.lookups.items()]
     services = dependencies.parse_dependencies(plan)
     mask = dependencies.make_mask(plan, services)
     setup = SharedSetup(
@@ -218,10 +222,21 @@ def _prepare(
     )
     for name in dependencies.unreplaced_variables(services):
         warn(f"{{run}} stays in ${name}, which does not begin like a variable of --dependency")
-    for file in (*inputs, *lookups):
-        if warning := file_format_warning(file.path, file.records):
-            warn(warning)
     return setup
+
+
+def _without_repeats(warn: Callable[[str], object]) -> Callable[[str], None]:
+    """Return a function that passes each message on only once. Several threads may call it."""
+    seen: set[str] = set()
+    lock = threading.Lock()
+
+    def warn_once(message: str) -> None:
+        with lock:
+            if message not in seen:
+                seen.add(message)
+                warn(message)
+
+    return warn_once
 
 
 def _make_cluster_spec(plan: TrialPlan, warn: Callable[[str], object]) -> ClusterSpec:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, TypedDict
 
@@ -220,8 +220,13 @@ class InputFile(msgspec.Struct, frozen=True):
         ]
 
 
-def read_input_file(topic: str, file: str | Path, min_records: int = RECORDS_MIN) -> InputFile:
+def read_input_file(
+    topic: str,
+    file: str | Path,
+    min_records: int = RECORDS_MIN,
+    warn: Callable[[str], object] = lambda _: None,
+) -> InputFile:
     """Read the records for a topic from a file, which must have at least `min_records`. Raises
-    InvalidInput."""
+    InvalidInput. `warn` gets a sentence if the file may be meant otherwise than it is read."""
     path = Path(file).expanduser()
-    return InputFile(topic, path, read_records(path, min_records, EXAMPLE))
+    return InputFile(topic, path, read_records(path, min_records, EXAMPLE, warn))
