@@ -12,6 +12,7 @@ Java's client does.
 
 from __future__ import annotations
 
+import errno
 import random
 import selectors
 import ssl
@@ -100,7 +101,13 @@ class SecureTcpTransport(TcpTransport):
         connection.connecting_until = clock.monotonic() + SECURE_S
         if self._connection_security.is_encrypted:
             host, _ = self._addresses[broker_of_connection(connection.broker_id)]
-            connection.socket = self._connection_security.wrap_socket(connection.socket, host)
+            try:
+                connection.socket = self._connection_security.wrap_socket(connection.socket, host)
+            except OSError:
+                # The broker has just reset the connection. `ssl` then raises ECONNRESET on Linux,
+                # and EINVAL on macOS (xnu: `getpeername` in uipc_syscalls.c).
+                self._on_connect_failed(connection, errno.ECONNRESET)
+                return
             connection.is_shaking_hands = connection.wants_to_write = True
         else:
             self._begin_authentication(connection)
