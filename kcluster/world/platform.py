@@ -125,6 +125,22 @@ def detach_from_terminal() -> None:
         os.setsid()
 
 
+def is_open_terminal(fd: int) -> bool:
+    """Whether the descriptor belongs to a terminal that has not been closed.
+
+    On Linux, a closed terminal fails `isatty`. On macOS, it passes until the leader of its session
+    exits, but refuses even an empty write (xnu: FIODTYPE in vfs_vnops.c, `ptswrite` in tty_dev.c).
+    Linux gets no such write, because it would wait for another one that is blocked."""
+    if not os.isatty(fd):
+        return False
+    if not IS_LINUX:
+        try:
+            os.write(fd, b"")
+        except OSError as error:
+            return error.errno != errno.EIO  # The descriptor may be open only for reading.
+    return True
+
+
 def lower_priority() -> None:
     """Lower the priority of this process, so that it gets about a third of the processor time that
     others get.
@@ -393,6 +409,23 @@ def sync_directory(directory: str | Path) -> None:
         sync_file(fd)
     finally:
         os.close(fd)
+
+
+def write_out_tree(directory: str | Path) -> None:
+    """Wait until all files and directories of a tree have been sent to the device. The next
+    `sync_file` on that device makes them durable (F_FULLFSYNC in fcntl(2) of macOS).
+
+    On macOS, sync(2) does not wait (xnu: MNT_NOWAIT in `sync_callback` of vfs_syscalls.c), so each
+    file gets an fsync. F_FULLFSYNC would flush the whole drive for each of them."""
+    if IS_LINUX:
+        os.sync()
+        return
+    for path in (directory, *Path(directory).rglob("*")):
+        fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            os.fsync(fd)
+        finally:
+            os.close(fd)
 
 
 def write_at(

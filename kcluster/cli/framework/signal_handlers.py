@@ -19,6 +19,7 @@ from types import FrameType
 from typing import Final
 
 from kcluster.basics.signals import ENDING_SIGNALS
+from kcluster.world.platform import is_open_terminal
 
 STUCK_S: Final = 1.0
 """After a signal, output to a terminal is abandoned once it has been blocked for this long."""
@@ -100,7 +101,7 @@ def interrupt_on_termination(*, has_children: bool = False) -> Iterator[None]:
 
     def poll_for_hangup() -> None:
         while not is_left.wait(POLL_S):
-            if not os.isatty(1):
+            if not is_open_terminal(1):
                 if not received:
                     signal_main_thread(signal.SIGTERM)
                 return
@@ -122,7 +123,7 @@ def _detach_dead_terminals(terminals: list[int]) -> None:
     as it blocks."""
     signal.signal(WAKE, lambda *_: None)
     for descriptor in terminals:
-        if os.isatty(descriptor):
+        if is_open_terminal(descriptor):
             # A handler cannot use `threading`, whose locks the interrupted code may hold.
             _thread.start_new_thread(_detach_when_blocked, (descriptor,))
         else:
@@ -130,7 +131,7 @@ def _detach_dead_terminals(terminals: list[int]) -> None:
 
 
 def _detach_when_blocked(descriptor: int) -> None:
-    while os.isatty(descriptor) and select.select([], [descriptor], [], STUCK_S)[1]:
+    while is_open_terminal(descriptor) and select.select([], [descriptor], [], STUCK_S)[1]:
         time.sleep(POLL_S)
     _detach_terminal(descriptor)
     signal_main_thread(WAKE)  # Python repeats the interrupted write, with the new file

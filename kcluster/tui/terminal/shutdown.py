@@ -19,6 +19,7 @@ from typing import Final, NoReturn, Self
 
 from kcluster.basics.signals import ENDING_SIGNALS
 from kcluster.tui.terminal.output_writer import OutputWriter
+from kcluster.world.platform import is_open_terminal
 
 GRACE_S: Final = 1.4
 RESTORE_S: Final = 0.2
@@ -156,7 +157,7 @@ class TuiShutdownGuard(ShutdownGuard):
             return True
 
     def _is_terminal_gone(self) -> bool:
-        return not (self.is_tab or os.isatty(0))
+        return not (self.is_tab or is_open_terminal(0))
 
     def _before_exit(self) -> None:
         """Redirect the output to /dev/null if the terminal is gone, so that a failed write does not

@@ -14,6 +14,7 @@ The bytes themselves pass through a `ByteStream` (`socket_stream.py`).
 
 from __future__ import annotations
 
+import errno
 import mmap
 import os
 import struct
@@ -529,6 +530,7 @@ class TcpConnection:
 
 def _describe_socket_error(error: OSError) -> str:
     """Return why a connection has failed, or "" if its client has closed it."""
-    if isinstance(error, ConnectionResetError | BrokenPipeError):
+    # After a reset, `sendfile` of macOS fails with ENOTCONN (xnu: uipc_syscalls.c).
+    if isinstance(error, ConnectionResetError | BrokenPipeError) or error.errno == errno.ENOTCONN:
         return ""
     return f"its connection has failed: {error.strerror or error}"

@@ -21,6 +21,7 @@ from typing import Final
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.supervisor_client.directories import data_home
 from kcluster.supervisor_client.passwords import make_password, read_password_file
+from kcluster.world.platform import sync_file
 
 SECRET_VARIABLE: Final = "KCLUSTER_MASK_SECRET"
 SECRET_LENGTH_MIN: Final = 16
@@ -60,7 +61,7 @@ def _create_secret_file(file: Path) -> None:
         file.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.NamedTemporaryFile("w", dir=file.parent) as draft:  # Its mode is 0600.
             print(make_password(), file=draft, flush=True)
-            os.fsync(draft.fileno())
+            sync_file(draft.fileno())
             with contextlib.suppress(FileExistsError):  # Another copy was faster.
                 os.link(draft.name, file)
     except OSError as error:
