@@ -42,6 +42,8 @@ from pathlib import Path
 from types import FunctionType, ModuleType, SimpleNamespace
 from typing import Any
 
+from tests.compat.portable import macos_calls
+
 LINUX_ONLY = {
     os: (
         "EFD_CLOEXEC EFD_NONBLOCK O_DIRECT O_PATH O_TMPFILE SCHED_BATCH copy_file_range eventfd "
@@ -84,6 +86,7 @@ def imitate() -> None:
             if hasattr(module, name):
                 delattr(module, name)
     _imitate_files()
+    macos_calls.imitate()
     socket.socket.bind = _bind_as_macos  # type: ignore[method-assign, assignment]
     socket.socket.setsockopt = _setsockopt_as_macos  # type: ignore[method-assign, assignment]
     socket.socket.accept = _accept_as_macos  # type: ignore[method-assign, assignment]
