@@ -17,7 +17,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from types import FrameType
 
@@ -411,8 +411,8 @@ def sync_directory(directory: str | Path) -> None:
         os.close(fd)
 
 
-def write_out_tree(directory: str | Path) -> None:
-    """Wait until all files and directories of a tree have been sent to the device. The next
+def write_out(paths: Iterable[Path]) -> None:
+    """Wait until these files and directories have been sent to the device. The next
     `sync_file` on that device makes them durable (F_FULLFSYNC in fcntl(2) of macOS).
 
     On macOS, sync(2) does not wait (xnu: MNT_NOWAIT in `sync_callback` of vfs_syscalls.c), so each
@@ -420,7 +420,7 @@ def write_out_tree(directory: str | Path) -> None:
     if IS_LINUX:
         os.sync()
         return
-    for path in (directory, *Path(directory).rglob("*")):
+    for path in paths:
         fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
             os.fsync(fd)

@@ -175,6 +175,18 @@ def copy_cluster(cluster_dir: Path, names: Sequence[str], recovered_brokers: Seq
     return target
 
 
+def copied_paths(copy_dir: Path) -> Iterator[Path]:
+    """Yield all files and directories below the result of `copy_cluster`."""
+    for levels in (
+        (Entry.PASSWORDS,),
+        (Entry.PASSWORDS, Entry.PASSWORD),
+        (Entry.SERVER,),
+        (Entry.SERVER, Entry.SERVER_FILE | Entry.ANY_PARTITION),
+        (Entry.SERVER, Entry.ANY_PARTITION, Entry.PARTITION_FILE),
+    ):
+        yield from own_entries(copy_dir, *levels)
+
+
 def finish_save(copy_dir: Path, snapshot: Snapshot) -> None:
     """Turn the result of `copy_cluster` into a snapshot: write snapshot.json, and rename the
     directory. Raises OSError."""

@@ -94,7 +94,7 @@ class SnapshotCommands:
             with self._pause_all_processes():
                 copied = files.copy_cluster(directory, list(names.values()), ready)
             if not supervisor.workdir.cluster.is_ephemeral:
-                await asyncio.to_thread(platform.write_out_tree, copied)
+                await asyncio.to_thread(platform.write_out, files.copied_paths(copied))
             files.finish_save(copied, snapshot)
         except OSError as error:
             raise _snapshot_error(f"snapshot {name} was not saved", error) from error

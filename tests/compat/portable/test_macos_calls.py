@@ -53,7 +53,7 @@ def test_each_file_of_a_snapshot_is_synced(
 ) -> None:
     log = tmp_path / "synced"
     monkeypatch.setenv(SYNC_LOG, str(log))
-    with Cluster(brokers=1, directory=tmp_path / "cluster") as cluster:
+    with Cluster(brokers=1, directory=tmp_path / "cluster", auth="plain") as cluster:
         cluster.topic("orders", partitions=1).send("kept")
         log.write_text("")
         saved = cluster.directory / "snapshots" / cluster.snapshot()
@@ -61,6 +61,7 @@ def test_each_file_of_a_snapshot_is_synced(
     # The file of sizes is written later, and a restore can do without it.
     paths = [path for path in saved.rglob("*") if path.name != snapshot_sizes.FILE_NAME]
     assert any(path.match("orders-0/*.log") for path in paths)
+    assert any(path.match("passwords/*") for path in paths)
     assert [path for path in paths if path.stat().st_ino not in synced] == []
 
 
