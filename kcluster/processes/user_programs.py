@@ -140,7 +140,11 @@ class ProgramRunner:
 
     def is_running(self, process: subprocess.Popen[bytes]) -> bool:
         """Whether a program, or one of its descendants, still runs."""
-        return process.poll() is None or any(_find_marked_pids(self._marks[process]))
+        if process.poll() is None or any(_find_marked_pids(self._marks[process])):
+            return True
+        # macOS hides the environment of its own programs, such as /bin/sh, and so their mark (xnu:
+        # `omit_env_vars` in kern_sysctl.c).
+        return any(map(_has_active_member, self._pids_to_signal(process)))
 
     def terminate(self, process: subprocess.Popen[bytes]) -> int | None:
         """Return the exit code of a program that has exited.
@@ -245,6 +249,15 @@ def _find_marked_pids(env_marker: str) -> Iterator[int]:
         environment = psutil_queries.environment_of(pid) or {}
         if environment.get(MARK, "").startswith(env_marker):
             yield pid
+
+
+def _has_active_member(target: int) -> bool:
+    """Whether a process runs in the group that `os.kill` reaches with this negative number."""
+    for pid in psutil_queries.all_pids() or []:
+        with contextlib.suppress(OSError):  # The process has exited.
+            if -os.getpgid(pid) == target and psutil_queries.is_active(pid):
+                return True
+    return False
 
 
 def _signal_if_running(target: int, number: int) -> None:

@@ -12,15 +12,17 @@
     poll        watches a descriptor only for reading or writing, and reports POLLHUP for a pipe
                 without a reader
     names       a reverse lookup by kcluster fails; on a real Mac it can take over 30 s
-    psutil      cannot tell the available memory, nor the environment of the process 1
+    psutil      cannot tell the available memory, nor the environment of the process 1; that of the
+                system's own `sh` and `sleep` is empty
+    calls       `macos_calls.py` has the rules for `sync`, `isatty`, `getpeername` and `sendfile`
 
 Not imitated: kqueue, the flush of a drive by F_FULLFSYNC, the dangers of a fork, the limits of
 buffers and backlogs, psutil without root, and `sys.platform`, which other packages use as well.
 
 Sources: apple-oss-distributions/xnu, bsd/netinet/in_pcb.c (ports), bsd/kern/uipc_socket.c
 (options), bsd/netinet/tcp_usrreq.c (accept), bsd/kern/sys_generic.c (poll) and bsd/sys/un.h
-(paths); mkapfs(8) (case); actions/setup-python, issue 1223 (names); giampaolo/psutil, issues 2853
-and 2854.
+(paths); mkapfs(8) (case); actions/setup-python, issue 1223 (names); giampaolo/psutil, issues 2084,
+2853 and 2854.
 """
 
 from __future__ import annotations
@@ -331,6 +333,8 @@ def _imitate_psutil(psutil: Any) -> None:
     failing_environ = _failing_for_kcluster(real_environ, SystemError)
 
     def environ(process: Any) -> Any:
+        if process.name() in ("sh", "sleep"):
+            return {}
         return failing_environ(process) if process.pid == 1 else real_environ(process)
 
     psutil.Process.environ = environ

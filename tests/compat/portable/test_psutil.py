@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import shlex
+import signal
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from kcluster.world import platform
+from kcluster.processes.user_programs import ProgramRunner
+from kcluster.world import platform, process_table
 from tests.compat.portable.macos import BREAKS_PSUTIL
 from tests.support import commands
+from tests.support.waiting import wait_until
 
 pytestmark = [
     pytest.mark.live,
@@ -27,10 +31,11 @@ KCLUSTER = [sys.executable, "-m", commands.COMMAND_LINE]
 TRIAL_S = 240
 
 PROGRAM = """
+import os, sys
 from kcluster.processes.user_programs import ProgramRunner
 
 runner = ProgramRunner()
-process = runner.start(["sleep", "60"], {"PATH": "/usr/bin:/bin"})
+process = runner.start([sys.executable, "-c", "import signal; signal.pause()"], os.environ)
 print(runner.rss_bytes() > 0, runner.terminate(process), process.returncode)
 runner.close()
 """
@@ -74,6 +79,22 @@ def test_doctor_says_that_the_memory_is_unknown(live_home: Path) -> None:
 def test_a_program_is_stopped_although_processes_cannot_be_inspected(breaks_all: bool) -> None:
     printed = run([sys.executable, "-c", PROGRAM], breaks_all=breaks_all)
     assert printed.split() == [str(not breaks_all), "None", "-15"]
+
+
+def test_a_program_runs_as_long_as_a_child_whose_environment_is_hidden() -> None:
+    with contextlib.closing(ProgramRunner()) as runner:
+        process = runner.start(["sh", "-c", "sleep 60 &"], os.environ)
+        process.wait()
+        assert runner.is_running(process)
+        runner.signal(process, signal.SIGTERM)
+        wait_until(lambda: not runner.is_running(process), "the child has ended")
+
+
+@pytest.mark.timeout(10)
+def test_the_wait_for_a_pause_ends_when_the_process_has_exited() -> None:
+    with subprocess.Popen([sys.executable, "-c", ""]) as child:
+        process_table.await_suspended(child.pid)
+        assert child.poll() == 0
 
 
 def test_a_cluster_works_without_any_figure(live_home: Path) -> None:
