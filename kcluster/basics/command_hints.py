@@ -254,7 +254,8 @@ def remember_cluster_option(target: tuple[str, ...], *, has_file: bool) -> None:
 def without_password(text: str) -> str:
     """Remove the user and the password from each URL in the text, such as that of a schema
     registry."""
-    return re.sub(r"(?i)(https?://)\S*@", r"\1", text)
+    # The second branch skips a URL without a user, so that no part of it is searched twice.
+    return re.sub(r"(?i)(https?://)(?:\S*@|(\S*))", r"\1\2", text)
 
 
 def mark_cluster_as_saved() -> None:

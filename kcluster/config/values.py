@@ -36,9 +36,11 @@ BITS: Final = {ConfigType.SHORT: 16, ConfigType.INT: 32, ConfigType.LONG: 64}
 
 BLANKS: Final = "".join(map(chr, range(33)))
 """The characters that Java's `String.trim` removes."""
-_SEPARATOR: Final = re.compile(r"\s*,\s*")
+_SEPARATOR: Final = re.compile(r"(?:(?<!\s)\s+)?,\s*")
 _WHOLE_NUMBER: Final = re.compile(r"[+-]?\d+")
-_NUMBER: Final = re.compile(r"([+-]?(?:NaN|Infinity|(?:\d+\.?\d*|\.\d+)(?:[eE][+-]?\d+)?))[fFdD]?")
+_NUMBER: Final = re.compile(
+    r"([+-]?(?:NaN|Infinity|(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?))[fFdD]?"
+)
 
 
 def normalize_value(kind: ConfigType, text: str) -> str:

@@ -25,6 +25,7 @@ from urllib.parse import unquote
 
 import msgspec
 
+from kcluster.basics import user_files
 from kcluster.basics.wording import printable
 from kcluster.errors import InvalidInput, NotFound, UsageError
 from kcluster.observe.files.encodings import decode_file
@@ -55,6 +56,9 @@ OTHER_ENDINGS: Final = (".avro", ".avdl", ".avpr", ".jsonschema", ".schema", ".p
 """A user may expect that such files are read, so a note names them."""
 
 FILES_MAX: Final = 10_000
+
+_LETTER_BYTES_MAX: Final = 4
+"""The limit of a schema applies to its text, which a file may have in UTF-32."""
 
 _PACKAGE: Final = re.compile(r"(?:^|;)[ \t]*package\s+([\w.]+)\s*;", re.MULTILINE)
 
@@ -512,25 +516,24 @@ def _is_data_file(path: Path, expects_schema: bool) -> bool:
     schema, so only its start is read."""
     if path.suffix.lower() != ".json" or not _is_schema_file(path):  # A pipe is read only once.
         return False
-    start = _read_file_start(path)
+    start = read_file_start(path)
     text = start.decode(json.detect_encoding(start), errors="replace")
     return is_example_data(text, expects_schema=expects_schema)
 
 
-def _read_file_start(path: Path) -> bytes:
+def read_file_start(path: Path) -> bytes:
+    """Return the content of a schema's file, or enough of it to show that it is too large."""
     try:
-        with path.open("rb") as file:
-            return file.read(4 * TEXT_BYTES_MAX + 1)  # UTF-32 has 4 bytes for a letter
+        return user_files.read_start(path, _LETTER_BYTES_MAX * (TEXT_BYTES_MAX + 1))
     except OSError as error:
         _raise_unreadable(error)
 
 
 def _read_schema_text(path: Path) -> str:
-    content = _read_file_start(path)
-    is_truncated = len(content) > 4 * TEXT_BYTES_MAX
-    text = "" if is_truncated else decode_file(content, str(path))
-    if is_truncated or len(text) > TEXT_BYTES_MAX:
-        raise UsageError(f"{path} is too large", f"a schema can have {TEXT_BYTES_MAX:,} bytes")
+    content = read_file_start(path)
+    user_files.check_size(len(content) // _LETTER_BYTES_MAX, str(path), user_files.SCHEMA)
+    text = decode_file(content, str(path))
+    user_files.check_size(len(text), str(path), user_files.SCHEMA)
     if not text.strip():
         raise UsageError(f"{path} is empty")
     return text

@@ -120,6 +120,8 @@ class ResultsFile:
 def _load_outcomes(
     path: Path, file: IO[bytes], expected_header: ResultsHeader
 ) -> dict[int, TrialOutcome]:
+    if not path.is_file():
+        raise InvalidInput(f"{path} holds no results", "it is not a regular file", "another file")
     file.seek(0)
     data = file.read()
     complete_bytes = data.rfind(b"\n") + 1
@@ -131,7 +133,7 @@ def _load_outcomes(
             for line in lines[1:]:
                 outcome = msgspec.json.decode(line, type=TrialOutcome)
                 outcomes[outcome.seed] = outcome
-        except msgspec.DecodeError as error:
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
             raise InvalidInput(f"{path} holds no results", str(error), "another file") from error
         if stored != expected_header:
             raise InvalidInput(

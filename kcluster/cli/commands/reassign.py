@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
+from kcluster.basics import user_files
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.quantities import parse_size
 from kcluster.basics.wording import duration_text, pluralize
@@ -194,9 +195,12 @@ def _read_assignment(file: Path) -> dict[TopicPartition, list[int]]:
     from kcluster.cluster.operations.reassignment_plan import parse_reassignment_file
 
     if str(file) == "-":
-        return parse_reassignment_file(sys.stdin.buffer.read(), "standard input")
+        name = "standard input"
+        content = user_files.read_stream(sys.stdin.buffer, name, user_files.REASSIGNMENT)
+        return parse_reassignment_file(content, name)
     try:
-        return parse_reassignment_file(file.read_bytes(), str(file))
+        content = user_files.read_file(file, user_files.REASSIGNMENT)
+        return parse_reassignment_file(content, str(file))
     except OSError as error:
         why = error.strerror or ""
         raise InvalidInput(f"cannot read {file}", why, "kcluster reassign --help") from None

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
         ProjectCluster,
     )
 
-_CLUSTER_LINE = re.compile(r"""^\s*["']?cluster["']?\s*=\s*\W?([\w.-]+)""", re.MULTILINE)
+_CLUSTER_LINE = re.compile(r"""^[^\S\n]*["']?cluster["']?\s*=\s*+\W?([\w.-]+)""", re.MULTILINE)
 
 
 def note_overridden_cluster(context: Any) -> None:
@@ -116,8 +116,12 @@ def _cluster_in_unused_file(file: Path, context: Any) -> str | None:
         values = option_defaults.values_in_file(file, "up")
         values |= option_defaults.values_in_file(file, command)
     except UsageError:
+        from kcluster.basics import user_files
+
         with contextlib.suppress(OSError):
-            if match := _CLUSTER_LINE.search(file.read_text("utf-8-sig", "replace")):
+            start = user_files.read_start(file, user_files.TOML.bytes_max)
+            text = start.decode("utf-8-sig", "replace").replace("\r", "\n")
+            if match := _CLUSTER_LINE.search(text):
                 return match[1]
         return None
     return values.get(option_defaults.CLUSTER)

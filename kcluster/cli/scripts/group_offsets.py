@@ -13,6 +13,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Final
 
+from kcluster.basics import user_files
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.basics.wording import join_truncated
 from kcluster.cli.framework import output
@@ -41,7 +42,6 @@ TARGETS: Final = (
 )
 """The options of which a reset needs exactly one."""
 
-FILE_BYTES_MAX: Final = 16 << 20
 NAMES_SHOWN: Final = 8
 
 UNQUOTED_CHARACTERS_MAX: Final = 24
@@ -312,10 +312,7 @@ def _quote(name: str) -> str:
 def _read_file(file: str, only_group: str | None) -> dict[str, Offsets]:
     """Return the offsets of each group in a file that --export has written."""
     try:
-        with Path(file).open("rb") as stream:
-            content = stream.read(FILE_BYTES_MAX + 1)
-        if len(content) > FILE_BYTES_MAX:
-            raise InvalidInput(f"{file} has more than {FILE_BYTES_MAX} bytes")
+        content = user_files.read_file(Path(file), user_files.OFFSETS)
         if content.startswith((codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
             why = "save it as UTF-8 without one"
             raise InvalidInput(f"{file} begins with a byte order mark", why)

@@ -17,6 +17,7 @@ import tempfile
 from pathlib import Path
 from typing import Any, Final
 
+from kcluster.basics import user_files
 from kcluster.basics.addresses import format_address
 from kcluster.client.security import key_stores
 from kcluster.client.security.settings import PEM, ClientSecurity
@@ -251,7 +252,7 @@ def _load_client_certificate(context: ssl.SSLContext, security: ClientSecurity) 
     # Without a password, OpenSSL would prompt for a password in the terminal.
     password = security.key_password or _raise_missing_password
     try:
-        if PEM not in source and Path(source).expanduser().read_bytes().isascii():
+        if PEM not in source and _read_credentials(source).isascii():
             context.load_cert_chain(Path(source).expanduser(), password=password)
             return
         # Python loads keys from files only. Only the owner can read this file.
@@ -273,10 +274,14 @@ def read_file_or_pem(path_or_pem: str, what: str) -> str:
     if PEM in path_or_pem:
         return path_or_pem
     try:
-        return key_stores.decode_text(Path(path_or_pem).expanduser().read_bytes())
+        return key_stores.decode_text(_read_credentials(path_or_pem))
     except (OSError, ValueError) as error:
         why = error.strerror if isinstance(error, OSError) else ""
         raise InvalidInput(f"cannot read {what} in {path_or_pem}", why or str(error)) from None
+
+
+def _read_credentials(path: str) -> bytes:
+    return user_files.read_file(Path(path).expanduser(), user_files.CREDENTIALS)
 
 
 def _unusable_pem_error(path_or_pem: str, what: str, error: Exception) -> UsageError:

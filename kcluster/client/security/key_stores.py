@@ -11,11 +11,11 @@ from __future__ import annotations
 import codecs
 import re
 import shlex
-import textwrap
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from kcluster.basics import user_files
 from kcluster.client.security.settings import PEM
 from kcluster.errors import InvalidInput
 
@@ -106,7 +106,7 @@ def normalize_pem(text: str) -> str:
     blocks = []
     for label, body, end in _BLOCK.findall(text):
         # An encrypted key in the format before PKCS8 has headers, such as `Proc-Type: 4,ENCRYPTED`.
-        lines = [body.strip()] if ":" in body else textwrap.wrap("".join(body.split()), 64)
+        lines = [body.strip()] if ":" in body else re.findall(".{1,64}", "".join(body.split()))
         blocks += [f"{PEM}{label}-----", *lines, end]
     return ("".join(f"{line}\n" for line in blocks) or text).encode("ascii", "replace").decode()
 
@@ -143,7 +143,7 @@ def _pkcs12_to_pem(path: Path, content: bytes, password: str, kind: str, warn: W
 
 def _read_store_file(path: Path, kind: str) -> bytes:
     try:
-        return path.expanduser().read_bytes()
+        return user_files.read_file(path.expanduser(), user_files.CREDENTIALS)
     except (OSError, ValueError, RuntimeError) as error:  # also a zero byte, or ~ of no user
         why = getattr(error, "strerror", None) or str(error)
         raise InvalidInput(f"cannot read the {kind} {path}", why) from None

@@ -22,14 +22,13 @@ from pathlib import Path
 from typing import Final, NoReturn
 from urllib.parse import unquote, urlsplit
 
+from kcluster.basics import user_files
 from kcluster.client.runners.driver import LOGGER
 from kcluster.client.security import jaas, key_stores
 from kcluster.client.security.settings import PEM, TLS_VERSIONS, ClientSecurity
 from kcluster.client_core.credentials import MECHANISMS, OAUTHBEARER, PLAIN
 from kcluster.config.values import BLANKS
 from kcluster.errors import ConnectionOptions, InvalidInput, UsageError
-
-FILE_BYTES_MAX: Final = 1 << 20
 
 PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 
@@ -93,12 +92,9 @@ def read_client_config(path: Path) -> tuple[str | None, ClientSecurity]:
 def read_properties(path: Path, *, may_be_empty: bool = False) -> dict[str, str]:
     """Return all settings of a file. Raises UsageError when it cannot be read."""
     try:
-        with path.expanduser().open("rb") as file:
-            content = file.read(FILE_BYTES_MAX + 1)
+        content = user_files.read_file(path.expanduser(), user_files.PROPERTIES)
     except OSError as error:
         raise InvalidInput(f"cannot read {path}", str(error.strerror)) from None
-    if len(content) > FILE_BYTES_MAX:
-        raise InvalidInput(f"{path} is too large for a properties file")
     properties = parse_properties(content, str(path))
     if not properties and not may_be_empty:
         raise InvalidInput(f"{path} has no settings", "it is empty, or has comments only")
@@ -124,10 +120,12 @@ def parse_properties(content: bytes, file_name: str) -> dict[str, str]:
     text = _decode_content(content, file_name)
     properties = {}
     position = 0
+    start = 0
+    line_number = 1
     is_utf8 = not content.startswith(key_stores.UTF_16) and len(text) < len(content)
 
     def file_and_line() -> str:
-        return f"{file_name}, line {text.count(chr(10), 0, start) + 1}"
+        return f"{file_name}, line {line_number}"
 
     def warn_java_would_misread(why: str) -> None:
         _warn_java_incompatible(file_and_line(), why)
@@ -137,6 +135,7 @@ def parse_properties(content: bytes, file_name: str) -> dict[str, str]:
             position = comment.end()
         line = _LINE.match(text, position)
         assert line is not None
+        line_number += text.count("\n", start, line.start())
         start = line.start()
         position = max(line.end(), position + 1)
         joined = _CONTINUATION.sub(r"\1", line[1]).lstrip(" \t\f")

@@ -18,6 +18,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
+from kcluster.basics import user_files
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import join_with_and, pluralize
 from kcluster.cluster.operations.racks import NO_RACKS, Racks
@@ -291,6 +292,7 @@ class _ReassignmentFile(msgspec.Struct):
 
 def parse_reassignment_file(text: bytes, name: str) -> dict[TopicPartition, list[int]]:
     """Parse a plan. Raises UsageError when it is not valid; `name` is the name of the file."""
+    user_files.check_json_nesting(text, name)
     try:
         file = msgspec.json.decode(text, type=_ReassignmentFile)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:

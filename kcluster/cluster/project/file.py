@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -150,12 +151,12 @@ class Project:
         for index, table in self.schemas.items():
             texts = {table.subject: table.text.encode()}
             if table.path:
-                from kcluster.registry.schema_files import ENDINGS  # noqa: PLC0415 - rarely needed
+                from kcluster.registry.schema_files import ENDINGS, read_file_start  # noqa: PLC0415 - rarely needed
 
                 path = self.resolve_path(table.path)
                 inside = [child for child in path.rglob("*.*") if child.suffix.lower() in ENDINGS]
                 files = filter(Path.is_file, [path, *inside])
-                texts = {table.subject or file.stem: file.read_bytes() for file in files}
+                texts = {table.subject or file.stem: read_file_start(file) for file in files}
             for subject, text in texts.items():
                 yield f"subject {subject}", ("schemas", index), text
 
@@ -216,17 +217,17 @@ class Project:
     def _parse_table(self, keys: Keys, values: Any, kind: type[T]) -> T:
         why = f"it is written as {_toml_heading(str(keys[0]))}"
         self._require(isinstance(values, dict), keys, f"{keys[0]} has the wrong form", why)
-        fields = {field.name: field for field in msgspec.structs.fields(kind)}
+        fields = _fields_by_name(kind)
         parsed = {}
         for key, value in values.items():
             field = fields.get(key.lower().replace("-", "_"))
-            why = _suggest_key(key, fields)
-            if "config" in fields and ("." in key or isinstance(value, dict)):
-                why = "a setting belongs below config"
-                if kind is t.TopicTable:
-                    why += ", and a topic with a dot needs quotes"
-            self._require(field, [*keys, key], f"unknown key {key}", why)
-            assert field is not None
+            if field is None:
+                why = _suggest_key(key, fields)
+                if "config" in fields and ("." in key or isinstance(value, dict)):
+                    why = "a setting belongs below config"
+                    if kind is t.TopicTable:
+                        why += ", and a topic with a dot needs quotes"
+                raise InvalidInput(f"{self.location_of(*keys, key)}: unknown key {key}", why)
             try:
                 parsed[field.name] = msgspec.convert(value, field.type)
             except msgspec.ValidationError as error:
@@ -316,6 +317,12 @@ class Project:
 
 def quota_values(quota: t.QuotaTable) -> Mapping[str, float]:
     return {name: value for name in t.QUOTAS if (value := getattr(quota, name))}
+
+
+@cache
+def _fields_by_name(kind: type[msgspec.Struct]) -> dict[str, msgspec.structs.FieldInfo]:
+    """msgspec evaluates the annotations at each call, and a file can have thousands of tables."""
+    return {field.name: field for field in msgspec.structs.fields(kind)}
 
 
 def _toml_heading(key: str) -> str:

@@ -19,6 +19,7 @@ import unicodedata
 from pathlib import Path
 from typing import Any, Final
 
+from kcluster.basics import user_files
 from kcluster.errors import InvalidInput, UsageError
 
 AUTO: Final = "auto"
@@ -131,16 +132,20 @@ def decode_file(content: bytes, file_name: str, hint: str = "") -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
-def read_toml(file: Path, hint: str = "") -> dict[str, Any]:
-    """Read and parse a TOML file. Raises UsageError, which names the line, if that fails."""
-    import tomllib  # noqa: PLC0415 - most commands read no such file
-
+def read_toml_text(file: Path, hint: str = "") -> str:
+    """Return the text of a TOML file. Raises UsageError if it is too large or cannot be read."""
     try:
-        text = decode_file(file.read_bytes(), str(file), hint)
-        return tomllib.loads(text)
+        return decode_file(user_files.read_file(file, user_files.TOML), str(file), hint)
     except OSError as error:
         raise InvalidInput(f"cannot read {file}", error.strerror or str(error), hint) from None
-    except tomllib.TOMLDecodeError as error:
+
+
+def read_toml(file: Path, hint: str = "") -> dict[str, Any]:
+    """Read and parse a TOML file. Raises UsageError, which names the line, if that fails."""
+    text = read_toml_text(file, hint)
+    try:
+        return user_files.parse_toml(text, str(file))
+    except ValueError as error:
         # Before Python 3.14, tomllib has the number of the line only in its message.
         match = re.search(r"at line (\d+)", str(error))
         line = text.split("\n")[int(match[1]) - 1] if match else ""

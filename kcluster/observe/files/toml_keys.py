@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-import bisect
-import contextlib
+import functools
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any, Final
-
-VALUE_LINES_MAX: Final = 500
-"""The search for a line may go wrong in a value that has more lines than this limit. Each line of a
-value costs a parse."""
+from typing import Any
 
 
 def flatten_table(
@@ -36,31 +31,70 @@ def value_as_option_text(value: Any) -> str:
 def locate_key(file: Path, keys: Sequence[str | int]) -> str:
     """Return "FILE, line N" for the path `keys`, or for the longest prefix of it that the file has.
 
-    tomllib reports no line numbers, so this searches for the fewest leading lines that contain the
-    keys.
+    A key inside a value has the line in which that value begins. A pipe cannot be read again, so
+    only its name is returned.
     """
-    import tomllib  # noqa: PLC0415 - most commands read no such file
+    name = file.name if file.parent == Path.cwd() else str(file)
+    if not file.is_file():
+        return name
+    from kcluster.observe.files.encodings import read_toml_text  # noqa: PLC0415 - only errors need it
 
-    from kcluster.observe.files.encodings import decode_file  # noqa: PLC0415
+    place = _index_keys(read_toml_text(file))
+    for key in keys:
+        if key not in place.children:
+            break
+        place = place.children[key]
+    return f"{name}, line {place.line}"
 
-    lines = decode_file(file.read_bytes(), str(file)).split("\n")
 
-    def key_depth_in_first_lines(line_count: int) -> int:
-        """Return how many of `keys` the first `line_count` lines contain. A multi-line value that
-        begins in these lines is read to its end."""
-        depth = 0
-        value: Any = {}
-        for end in range(line_count, min(line_count + VALUE_LINES_MAX, len(lines)) + 1):
-            with contextlib.suppress(tomllib.TOMLDecodeError):
-                value = tomllib.loads("\n".join([*lines[:end], ""]))
-                break
-        with contextlib.suppress(LookupError, TypeError):
-            for key in keys:
-                value = value[key]
-                depth += 1
-        return depth
+class _KeyPlace:
+    """The line in which a key first occurs, and the keys or the array of tables below it."""
 
-    line = bisect.bisect_left(
-        range(len(lines) + 1), key_depth_in_first_lines(len(lines)), key=key_depth_in_first_lines
-    )
-    return f"{file.name if file.parent == Path.cwd() else file}, line {line}"
+    __slots__ = ("children", "line")
+
+    def __init__(self, line: int) -> None:
+        self.line = line
+        self.children: dict[str | int, _KeyPlace] = {}
+
+    def child(self, key: str | int, line: int) -> _KeyPlace:
+        """Return the place of a key below this one. A new key gets `line`."""
+        if key not in self.children:
+            self.children[key] = _KeyPlace(line)
+        return self.children[key]
+
+    def latest_table(self) -> _KeyPlace:
+        """Return the last table if this is an array of tables, and otherwise this place."""
+        return self.children.get(len(self.children) - 1, self)
+
+
+@functools.lru_cache(maxsize=1)
+def _index_keys(text: str) -> _KeyPlace:
+    """Return the places of all keys. A command may ask for a line of each topic in the file."""
+    from kcluster.basics import toml_outline, user_files  # noqa: PLC0415 - only errors need them
+
+    root = _KeyPlace(0)
+    table = root
+    line = 1
+    position = 0
+    for item in toml_outline.outline_toml(text, user_files.NESTING_MAX):
+        if item.kind in ("inline key", "value"):
+            continue
+        line += text.count("\n", position, item.position)
+        position = item.position
+        place = table if item.kind == "key" else root
+        for part in item.parts:
+            place = place.latest_table().child(_unquote(part), line)
+        if item.kind == "array table":
+            table = place.child(len(place.children), line)
+        elif item.kind == "table":
+            table = place
+    return root
+
+
+def _unquote(part: str) -> str:
+    """Return the key that a part of a dotted key means."""
+    if "\\" in part:
+        from kcluster.basics.user_files import parse_toml  # noqa: PLC0415 - only errors need it
+
+        return str(parse_toml(f"key = {part}", part)["key"])
+    return part[1:-1] if part[0] in "\"'" else part

@@ -14,13 +14,14 @@ from collections.abc import Callable, Iterable, Mapping
 from types import ModuleType
 from typing import ClassVar, Final, NamedTuple
 
+from kcluster.basics import user_files
 from kcluster.basics.extras import missing_extra_error
 from kcluster.errors import KclusterError
 
-TEXT_BYTES_MAX: Final = 1 << 20
-"""The largest schema. Each is stored in one record, which brokers limit to about this size."""
+TEXT_BYTES_MAX: Final = user_files.SCHEMA.bytes_max
+"""The largest schema, whether it comes from a file or from a request."""
 
-DEPTH_MAX: Final = 100
+DEPTH_MAX: Final = user_files.NESTING_MAX
 """How deeply the text of a schema can be nested, and how long a chain of references can be."""
 
 

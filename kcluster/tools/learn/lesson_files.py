@@ -8,14 +8,13 @@ from __future__ import annotations
 import os
 import re
 import shlex
-import tomllib
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from kcluster.basics import command_hints
+from kcluster.basics import command_hints, user_files
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.tools.learn import placeholders
 from kcluster.tools.learn.commands import HOLD, KILL
@@ -44,7 +43,6 @@ PREFIX: Final = "learn-"
 
 LESSONS_MAX: Final = 200
 STEPS_MAX: Final = 20
-FILE_BYTES_MAX: Final = 1 << 16
 
 STRUCTS: Final[Mapping[str, type[msgspec.Struct]]] = {
     "": Lesson,
@@ -85,11 +83,8 @@ def read_lessons(directory: Path) -> list[ValidatedLesson]:
 def read_lesson(path: Path) -> ValidatedLesson:
     """Read a file. Raises UsageError that names the place of the first mistake."""
     try:
-        with path.open("rb") as file:
-            data = file.read(FILE_BYTES_MAX + 1)
-        if len(data) > FILE_BYTES_MAX:
-            raise ValueError(f"it is larger than {FILE_BYTES_MAX >> 10} KiB")
-        lesson = msgspec.convert(tomllib.loads(data.decode()), Lesson)
+        text = user_files.read_file(path, user_files.LESSON).decode()
+        lesson = msgspec.convert(user_files.parse_toml(text, str(path)), Lesson)
         conditions = [list(_parse_conditions(lesson, step)) for step in range(len(lesson.steps))]
         awaited = [condition for step in conditions for condition in step]
         defined_names = {name for condition in awaited for name in _placeholder_names(condition)}

@@ -6,6 +6,7 @@ import shlex
 
 import pytest
 
+from kcluster.basics import user_files
 from kcluster.basics.partitions import TopicPartition
 from kcluster.cli import main
 from kcluster.cli.scripts import clients, group_offsets
@@ -89,12 +90,12 @@ def test_a_damaged_file_of_offsets_is_refused(content, tmp_path):
 
 
 def test_a_file_of_offsets_is_bounded(tmp_path, monkeypatch):
-    monkeypatch.setattr(group_offsets, "FILE_BYTES_MAX", len("t,0,1"))
+    monkeypatch.setattr(user_files, "OFFSETS", user_files.OFFSETS._replace(bytes_max=len("t,0,1")))
     file = tmp_path / "offsets.csv"
     file.write_text("t,0,1")
     assert group_offsets._read_file(str(file), only_group="g") == {"g": {TopicPartition("t", 0): 1}}
     file.write_text("t,0,12")
-    with pytest.raises(InvalidInput, match="more than 5 bytes"):
+    with pytest.raises(InvalidInput, match="is too large"):
         group_offsets._read_file(str(file), only_group="g")
 
 

@@ -18,7 +18,6 @@ import itertools
 import math
 import re
 import shlex
-import tomllib
 from collections.abc import Callable
 from pathlib import Path
 from random import Random
@@ -26,6 +25,7 @@ from typing import Annotated, Final
 
 import msgspec
 
+from kcluster.basics import user_files
 from kcluster.basics.partitions import NO_LEADER
 from kcluster.basics.quantities import parse_duration_ms
 from kcluster.errors import InvalidInput, NotFound, UsageError
@@ -51,7 +51,6 @@ LOAD_IS_WRITING: Final = "the load is writing"
 earlier could not lose anything."""
 
 STEPS_MAX: Final = 1_000
-FILE_BYTES_MAX: Final = 1 << 20
 
 _ROLE: Final = re.compile(r"\{\s*([^\s{}]*)\s*([^{}]*?)\s*\}")
 _TIMES: Final = ("at", "every", "after", "when")
@@ -132,17 +131,16 @@ def scenario_path(name: str) -> Path:
 def read_scenario_text(path: Path) -> str:
     """Return the content of a scenario's file. Raises UsageError if it is too large or is not
     text."""
-    if path.stat().st_size > FILE_BYTES_MAX:
-        raise _scenario_error(path, f"it is larger than {FILE_BYTES_MAX >> 20} MiB")
-    return decode_file(path.read_bytes(), str(path))
+    return decode_file(user_files.read_file(path, user_files.SCENARIO), str(path))
 
 
 def parse_scenario(path: Path) -> Scenario:
     """Read and validate a scenario's file. Raises UsageError if it has a mistake."""
     try:
-        scenario = msgspec.convert(tomllib.loads(read_scenario_text(path)), Scenario)
+        content = user_files.parse_toml(read_scenario_text(path), str(path))
+        scenario = msgspec.convert(content, Scenario)
         _validate_scenario(scenario)
-    except (tomllib.TOMLDecodeError, msgspec.ValidationError, ValueError) as error:
+    except (msgspec.ValidationError, ValueError) as error:
         raise _scenario_error(path, str(error)) from None
     return scenario
 
