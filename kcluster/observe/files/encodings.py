@@ -14,6 +14,7 @@ data, and are not changed.
 from __future__ import annotations
 
 import codecs
+import functools
 import re
 import unicodedata
 from pathlib import Path
@@ -132,10 +133,15 @@ def decode_file(content: bytes, file_name: str, hint: str = "") -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
+_read_pipe_once: Final = functools.cache(user_files.read_file)
+"""A command reads a TOML file several times, and a pipe would be empty from the second time on."""
+
+
 def read_toml_text(file: Path, hint: str = "") -> str:
     """Return the text of a TOML file. Raises UsageError if it is too large or cannot be read."""
     try:
-        return decode_file(user_files.read_file(file, user_files.TOML), str(file), hint)
+        read = _read_pipe_once if file.is_fifo() else user_files.read_file
+        return decode_file(read(file, user_files.TOML), str(file), hint)
     except OSError as error:
         raise InvalidInput(f"cannot read {file}", error.strerror or str(error), hint) from None
 

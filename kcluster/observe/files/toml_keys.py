@@ -31,8 +31,8 @@ def value_as_option_text(value: Any) -> str:
 def locate_key(file: Path, keys: Sequence[str | int]) -> str:
     """Return "FILE, line N" for the path `keys`, or for the longest prefix of it that the file has.
 
-    A key inside a value has the line in which that value begins. A pipe cannot be read again, so
-    only its name is returned.
+    A key inside a value has the line in which that value begins. For a pipe or a device, only its
+    name is returned.
     """
     name = file.name if file.parent == Path.cwd() else str(file)
     if not file.is_file():

@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import re
 import shlex
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -16,7 +17,7 @@ import pytest
 from kcluster.cli.framework import parameters
 from kcluster.cli.framework.command_loader import load_commands
 from kcluster.cli.scripts.catalog import SCRIPTS, load_script
-from tests.support.commands import kcluster
+from tests.support.commands import kcluster, program
 from tests.support.live.clusters import LiveCluster
 
 pytestmark = pytest.mark.live
@@ -156,3 +157,15 @@ def test_a_file_beyond_a_limit_is_refused(
         os.truncate(file, 33 << 20)
         assert_refused(file, limit)
         file.unlink()
+
+
+def test_a_project_file_can_be_a_pipe(live_home: Path) -> None:
+    result = subprocess.run(
+        [*program(), "up", "-c", "piped", "--dry-run", "--file", "/dev/stdin"],
+        input="[up]\nbrokers = 1\n[topics.orders]\npartitions = 1\n",
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+    assert "with 1 broker" in result.stdout + result.stderr
+    assert "1 topic: orders" in result.stdout + result.stderr
