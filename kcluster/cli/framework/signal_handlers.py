@@ -8,6 +8,7 @@ a termination signal, this module stops writing to a terminal that does not read
 from __future__ import annotations
 
 import _thread
+import math
 import os
 import select
 import signal
@@ -18,12 +19,14 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import Final
 
+from kcluster.basics import clock
 from kcluster.basics.signals import ENDING_SIGNALS
 from kcluster.world.platform import is_open_terminal
 
 STUCK_S: Final = 1.0
 """After a signal, output to a terminal is abandoned once it has been blocked for this long."""
 POLL_S: Final = 0.2
+EVENT_POLL_S: Final = 0.05
 
 WAKE: Final = signal.SIGURG
 """The signal that interrupts a blocked write to a terminal. It has no other effect, even without a
@@ -55,9 +58,22 @@ def handle_signals(
 
 
 class InterruptEvent(threading.Event):
-    """The event that is set when the user asks a command to finish its work and exit."""
+    """The event that is set when the user asks a command to finish its work and exit.
+
+    A signal handler sets it, possibly in the middle of `wait`. So it uses no lock: with that of the
+    base class, the handler would wait for its own thread for ever."""
 
     signal_number = 0
+    _is_set = False
+
+    def is_set(self) -> bool:
+        return self._is_set
+
+    def set(self) -> None:
+        self._is_set = True
+
+    def wait(self, timeout: float | None = None) -> bool:
+        return clock.wait_until(self.is_set, math.inf if timeout is None else timeout, EVENT_POLL_S)
 
 
 @contextmanager

@@ -350,7 +350,7 @@ def _background_loop(client_ref: weakref.ref[BlockingRunner], wakeups: _WakeupQu
     while True:
         client: BlockingRunner | None
         try:
-            client = wakeups.get(timeout=wait_s)
+            client = _next_wakeup(wakeups, wait_s)
         except queue.Empty:
             client = client_ref()
         if client is None or client._is_closed:
@@ -358,3 +358,14 @@ def _background_loop(client_ref: weakref.ref[BlockingRunner], wakeups: _WakeupQu
         wait_s = client._run_background_steps()
         if not client._has_unfinished_work():
             del client
+
+
+def _next_wakeup(wakeups: _WakeupQueue, wait_s: float | None) -> BlockingRunner | None:
+    """Raises queue.Empty after `wait_s`.
+
+    Before Python 3.13, `get` first takes the queue's free lock, and waits for ever if its timeout
+    has passed meanwhile (`_queue_SimpleQueue_get_impl`). So a call without a wait takes that lock."""
+    try:
+        return wakeups.get_nowait()
+    except queue.Empty:
+        return wakeups.get(timeout=wait_s)
