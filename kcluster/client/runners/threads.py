@@ -364,7 +364,7 @@ def _next_wakeup(wakeups: _WakeupQueue, wait_s: float | None) -> BlockingRunner 
     """Raises queue.Empty after `wait_s`.
 
     Before Python 3.13, `get` first takes the queue's free lock, and waits for ever if its timeout
-    has passed meanwhile (`_queue_SimpleQueue_get_impl`). So a call without a wait takes that lock."""
+    has passed meanwhile (`_queue_SimpleQueue_get_impl`). So `get_nowait` takes that lock."""
     try:
         return wakeups.get_nowait()
     except queue.Empty:
