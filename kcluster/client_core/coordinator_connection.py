@@ -68,6 +68,8 @@ class CoordinatorConnection:
         self._has_fetches = has_fetches
         self._is_finding = False
         self._found_ms = -(1 << 62)
+        self._retry_at_ms = -(1 << 62)
+        """After a failed lookup, the next one waits until this time."""
 
     @property
     def is_known(self) -> bool:
@@ -125,8 +127,8 @@ class CoordinatorConnection:
             self.exchange.call_at(now_ms + pause_ms, self.find_if_unknown)
 
     def find_if_unknown(self, now_ms: int) -> None:
-        """Look up the coordinator, unless it is known or being looked up."""
-        if self.broker is None and self.problem is None:
+        """Look up the coordinator, unless it is known, or a lookup is under way or planned."""
+        if self.broker is None and self.problem is None and now_ms >= self._retry_at_ms:
             self.send_find_coordinator(now_ms)
 
     def send_find_coordinator(self, now_ms: int) -> None:
@@ -167,6 +169,5 @@ class CoordinatorConnection:
             reason = f"{self.name} has no {self.role}: its partition of {topic} has no leader"
         waited_ms = self.exchange.waits.record_failure(self.name, now_ms, code, reason)
         self.exchange.try_another_broker()
-        self.exchange.call_at(
-            now_ms + self.exchange.timeouts.pause_ms(waited_ms), self.find_if_unknown
-        )
+        self._retry_at_ms = now_ms + self.exchange.timeouts.pause_ms(waited_ms)
+        self.exchange.call_at(self._retry_at_ms, self.find_if_unknown)

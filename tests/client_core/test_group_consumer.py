@@ -823,3 +823,20 @@ def test_a_member_with_a_pattern_rejoins_when_matching_topics_change(assignor: s
     step_until(cluster, [core], lambda: list(core.exchange.topics) == ["orders-eu"])
     step_until(cluster, [core], lambda: is_shared(cluster, [core]))
     assert core.consumer.problems == []
+
+
+def test_a_member_pauses_between_its_lookups_of_a_coordinator_while_all_brokers_are_down() -> None:
+    cluster = group()
+    core = member(RANGE)
+    core.join(0)
+    step_until(cluster, [core], lambda: is_shared(cluster, [core]))
+    cluster.down |= {1, 2, 3}
+    cluster.requests.clear()
+    for _ in range(20_000):
+        cluster.now_ms += 1
+        core.tick(cluster.now_ms)
+        cluster.carry(core.exchange)
+    assert 0 < cluster.requests.count("FindCoordinator") < 200
+    assert core.next_deadline() > cluster.now_ms
+    cluster.down.clear()
+    step_until(cluster, [core], lambda: core.coordinator.is_known)
