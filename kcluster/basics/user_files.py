@@ -96,6 +96,7 @@ def _parse_toml_once(text: str) -> dict[str, Any]:
     count = 0
     for item in outline_toml(text, NESTING_MAX + 1):
         if item.depth > NESTING_MAX:
+            _raise_earlier_mistake(text[: text.rfind("\n", 0, item.position) + 1])
             why = f"a TOML file can have at most {NESTING_MAX} levels of keys and arrays"
             raise InvalidInput(f"is nested too deeply {in_line(item.position)}", why)
         if len(item.word) > TOML_WORD_MAX:
@@ -106,6 +107,18 @@ def _parse_toml_once(text: str) -> dict[str, Any]:
             why = f"a TOML file can have at most {TOML_ITEMS_MAX:,} keys and values"
             raise InvalidInput("is too large", why)
     return tomllib.loads(text)
+
+
+def _raise_earlier_mistake(lines: str) -> None:
+    """Raise ValueError for a mistake in the first lines of TOML, which are within the limits.
+    Brackets that many lines fail to close would otherwise be reported as nesting."""
+    import tomllib  # noqa: PLC0415
+
+    try:
+        tomllib.loads(lines)
+    except tomllib.TOMLDecodeError as error:
+        if "at end of document" not in str(error):  # The rest of the text may close what is open.
+            raise
 
 
 def check_json_nesting(content: bytes, name: str) -> None:

@@ -247,3 +247,9 @@ def test_a_plan_for_all_partitions_of_a_cluster_is_far_below_the_limits() -> Non
     content = json.dumps({"version": 1, "partitions": partitions}, indent=2).encode()
     assert len(content) < user_files.REASSIGNMENT.bytes_max // 10
     assert len(parse_reassignment_file(content, "plan.json")) == 10_000
+
+
+def test_braces_that_many_lines_fail_to_close_are_a_mistake_and_no_nesting() -> None:
+    text = "".join(f"[topics.t{number}]\nconfig = {{ a = 1\n" for number in range(150))
+    with pytest.raises(ValueError, match=r"line [23],"):
+        user_files.parse_toml(text, "kcluster.toml")

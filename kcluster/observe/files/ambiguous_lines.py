@@ -76,11 +76,20 @@ _PARTITION_NAMES: Final = frozenset({"partition", "partitionid", "partition_id"}
 _MAY_BE_A_RECORD: Final = re.compile(rb'"(?:offset|key)"', re.IGNORECASE)
 """Lines without a match need not be parsed."""
 
+_BEGINS_AS_A_RECORD: Final = re.compile(rb"""\s*\{\s*["']?(?:key|value)["']?\s*:""")
+
 
 def value_lines_warning(source: str, lines: Iterable[tuple[bytes, int]]) -> str:
     """Return a warning about the first of these lines that becomes a value although it may be a
     whole record, or "" if there is none. Each line comes with its number."""
     for line, number in lines:
+        if _BEGINS_AS_A_RECORD.match(line) and parse_json_object(line) is None:
+            what = _describe(source, number, "the whole line becomes a value without a key")
+            return (
+                f"{what}; it begins like a record, but is not one JSON object, so check its commas"
+                " and quotes; if it is a value, write it as a JSON string in place of LINE in"
+                f" {AS_VALUE}"
+            )
         fields = parse_json_object(line) if _MAY_BE_A_RECORD.search(line) else None
         if fields and (fix := _whole_record_advice(fields.keys())):
             what = _describe(source, number, "the whole line becomes a value without a key")
@@ -99,6 +108,8 @@ def _whole_record_advice(field_names: Iterable[str]) -> str:
     # Business data has keys and values too, so only a partition with an offset marks an export.
     spellings = {name.lower(): name for name in sorted(names) if name.isascii()}
     value = next((spellings[name] for name in _VALUE_NAMES if name in spellings), None)
+    if value is None and "key" in spellings:
+        value = spellings.get("message")  # Kafdrop's `MessageVO`; logs have this field, too.
     has_position = "offset" in spellings and not _PARTITION_NAMES.isdisjoint(spellings)
     has_other_part = any(name in spellings for name in ("key", "topic", "headers"))
     if value is None or not has_position or not has_other_part:
@@ -107,6 +118,7 @@ def _whole_record_advice(field_names: Iterable[str]) -> str:
     key = spellings.get("key", "Key" if value.istitle() else "key")
     return (
         "if it is a record that a tool such as kcat -J or kafka-ui has exported,"
-        f" jq -c '{{key: .{key}, value: .{value}}}' takes the keys and values from such lines;"
+        f" jq -c '{{key: .{key}, value: .{value}}}' takes the keys and values from such lines"
+        " (jq before 1.7 rounds numbers of more than 15 digits);"
         f" otherwise write each line as {AS_VALUE}"
     )

@@ -50,7 +50,7 @@ def read_records(
             raise InvalidInput(f"it has {pluralize(len(lines), 'record')}", why)
         if texts and record_checks.are_envelopes(texts):
             checker = ambiguous_lines.WholeRecordCheck(str(path), warn, is_format_guessed=True)
-            return [jsonl.parse_record(line, number, checker.check) for line, number in lines]
+            return [_parse_whole_record(line, number, checker) for line, number in lines]
     except UsageError as error:
         raise error.reworded(f"{path}: {error.what}") from None
     warning = ambiguous_lines.value_lines_warning(str(path), lines)
@@ -59,3 +59,15 @@ def read_records(
     if warning:
         warn(warning)
     return [jsonl.InputRecord(number, line) for line, number in lines]
+
+
+def _parse_whole_record(
+    line: bytes, number: int, checker: ambiguous_lines.WholeRecordCheck
+) -> jsonl.InputRecord:
+    try:
+        return jsonl.parse_record(line, number, checker.check)
+    except UsageError as error:
+        if record_checks.parse_json_object(line) is None:
+            raise
+        advice = f"if the whole line is the value, write each line as {ambiguous_lines.AS_VALUE}"
+        raise error.reworded(why=f"{error.why}\n{advice}") from None

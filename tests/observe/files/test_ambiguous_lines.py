@@ -16,8 +16,9 @@ import kcluster
 from kcluster.basics.partitions import TopicPartition
 from kcluster.cli.commands import produce
 from kcluster.client_core.consumer_types import ConsumerRecord
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.observe.files import jsonl
+from kcluster.observe.files.ambiguous_lines import AS_VALUE
 from kcluster.observe.files.record_file import read_records
 from kcluster.observe.files.record_json import format_json_line
 from kcluster.wire.records.batches import Record
@@ -40,6 +41,7 @@ EXPORTS = {
     "kcat": '{"topic":"t","partition":0,"offset":3,"ts":1,"key":"ada","payload":"tea"}',
     "kafka-ui": '{"Value":"tea","Offset":3,"Key":"ada","Partition":0,"Headers":{}}',
     "old kafka-ui": '{"Content":"tea","Offset":3,"Key":"ada","Partition":0,"Headers":{}}',
+    "Kafdrop": '{"partition":0,"offset":3,"message":"tea","key":"ada","headers":{}}',
     "SQL": '{"PARTITION_ID":0,"OFFSET":3,"KEY":"ada","VALUE":"tea"}',
 }
 
@@ -88,6 +90,31 @@ def test_the_advice_keeps_the_keys_after_a_first_line_without_one(tmp_path: Path
     text = '{"Value":"milk","Offset":2,"Partition":0,"Headers":{}}\n' + EXPORTS["kafka-ui"]
     _, [warning] = read(tmp_path, text)
     assert read(tmp_path, run_jq(warning, text)) == ([(None, b"milk"), (b"ada", b"tea")], [])
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        '{"key":"a","value":{"id":1},}',
+        '{"key":"a","value":{"id":1}},',
+        "{'key': 'a', 'value': 1}",
+        '{"value":1}{"value":2}',
+    ],
+)
+def test_a_record_with_a_slip_in_its_json_gets_a_warning(line: str, tmp_path: Path) -> None:
+    stored, [warning] = read(tmp_path, line, line, '{"key":"c","value":3}')
+    assert stored[0] == (None, line.encode())
+    assert "line 1 " in warning
+    assert "is not one JSON object" in warning
+    spelled = AS_VALUE.replace("LINE", json.dumps(line))
+    assert read(tmp_path, spelled) == ([(None, line.encode())], [])
+
+
+def test_own_data_that_is_refused_as_a_record_gets_its_spelling(tmp_path: Path) -> None:
+    line = '{"timestamp":"2014-04-01 00:00:00","value":18.3}'
+    with pytest.raises(InvalidInput) as raised:
+        read(tmp_path, line)
+    assert read(tmp_path, spell_as_value(raised.value.why, line)) == ([(None, line.encode())], [])
 
 
 def test_a_whole_record_among_values_gets_a_warning(tmp_path: Path) -> None:
