@@ -20,7 +20,7 @@ producer continues. A producer with a transactional id cannot be used in the chi
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics import clock
@@ -46,7 +46,7 @@ from kcluster.client.runners.runner import CALLBACKS, CallTimeout, Waiting
 from kcluster.client.transactions import Transaction, init_transactions, send_offsets
 from kcluster.client_core.argument_types import Headers, KeyOrValue, PartitionLike, TopicLike
 from kcluster.client_core.producer import DeliveredBatch, Delivery, FailedBatch
-from kcluster.client_core.producer_partitions import topic_error_message
+from kcluster.client_core.producer_partitions import ProducerRecord, topic_error_message
 from kcluster.errors import ApiError, ArgumentError
 
 if TYPE_CHECKING:
@@ -256,6 +256,18 @@ class Producer(ProducerMethods):
                 end_interrupt_deferral(None)
             raise
         return end_interrupt_deferral(delivery) if HELD else delivery
+
+    @defers_interrupts
+    def _send_block(self, topic: str, records: Sequence[ProducerRecord]) -> None:
+        """Add records to the buffer, with one wait for space, one lock and one look at the clocks.
+
+        It takes all records or none, so the buffer can exceed its bound by one block. The caller
+        has checked the records, and calls `poll` or `flush` next."""
+        self._ensure_usable()
+        if self._core.is_full:
+            self._run(self._wait_for_buffer_space())
+        with self._lock:
+            self._core.send_block(topic, records, wall_ms=clock.wall_ms(), now_ms=self._now_ms())
 
     def _wait_for_buffer_space(self) -> Waiting[None]:
         while self._core.is_full:

@@ -36,6 +36,7 @@ from kcluster.client_core.produce_requests import produce_request, split_into_re
 from kcluster.client_core.producer_id import NO_PRODUCER, IdempotentProducerId
 from kcluster.client_core.producer_partitions import (
     PartitionState,
+    ProducerRecord,
     TopicState,
     UnroutedRecord,
     topic_error_message,
@@ -128,18 +129,7 @@ class ProducerCore:
 
         Raises an error for a transactional producer without an open transaction, or if the
         transaction can only be aborted."""
-        if self.transactions is not None:
-            self.transactions.check_open()
-        topic_state = self._topics.get(topic)
-        if topic_state is None:
-            # Java's producer begins at random, too (KIP-480). Otherwise all short programs would
-            # write to the same partition.
-            topic_state = self._topics[topic] = TopicState(
-                self.exchange.track_topic(topic, now_ms),
-                self._random.getrandbits(31),
-                self.settings.batch_bytes,
-                now_ms,
-            )
+        topic_state = self._open_topic(topic, now_ms)
         delivery = Delivery(None, -1)
         if topic_state.view.leaders and not topic_state.waiting:
             self._append_record(
@@ -174,6 +164,57 @@ class ProducerCore:
         topic_state.waiting.append(unrouted_record)
         self._unplaced.add(topic)
         return delivery
+
+    def send_block(
+        self, topic: str, records: Sequence[ProducerRecord], *, wall_ms: int, now_ms: int
+    ) -> None:
+        """Add records as `send` does, but make a `Delivery` only for those with `on_delivery`.
+
+        `wall_ms` is the timestamp of the records that have none."""
+        topic_state = self._open_topic(topic, now_ms)
+        can_append = topic_state.view.leaders and not topic_state.waiting
+        deadline_ms = now_ms + self.settings.delivery_timeout_ms
+        for record in records:
+            timestamp_ms = wall_ms if record.timestamp_ms is None else record.timestamp_ms
+            if can_append and record.on_delivery is None:
+                self._append_record(
+                    topic_state,
+                    topic,
+                    record.partition,
+                    record.key,
+                    record.value,
+                    record.headers,
+                    timestamp_ms,
+                    now_ms,
+                    deadline_ms,
+                )
+            else:
+                self.send(
+                    topic,
+                    record.value,
+                    record.key,
+                    record.headers,
+                    partition=record.partition,
+                    timestamp_ms=timestamp_ms,
+                    now_ms=now_ms,
+                    on_delivery=record.on_delivery,
+                )
+
+    def _open_topic(self, topic: str, now_ms: int) -> TopicState:
+        """Return the state of a topic that gets records. Raises the errors that `send` names."""
+        if self.transactions is not None:
+            self.transactions.check_open()
+        topic_state = self._topics.get(topic)
+        if topic_state is None:
+            # Java's producer begins at random, too (KIP-480). Otherwise all short programs would
+            # write to the same partition.
+            topic_state = self._topics[topic] = TopicState(
+                self.exchange.track_topic(topic, now_ms),
+                self._random.getrandbits(31),
+                self.settings.batch_bytes,
+                now_ms,
+            )
+        return topic_state
 
     def flush(self, now_ms: int) -> None:
         """Close all open batches, so that they are sent at once."""
@@ -356,8 +397,8 @@ class ProducerCore:
         timestamp_ms: int,
         now_ms: int,
         deadline_ms: int,
-        delivery: Delivery,
-        on_delivery: Callable[[Delivery], None] | None,
+        delivery: Delivery | None = None,
+        on_delivery: Callable[[Delivery], None] | None = None,
     ) -> None:
         """Choose a partition and add the record to its batch. Hot path: this runs for every record
         and creates no object except the record's bytes."""
@@ -400,11 +441,12 @@ class ProducerCore:
         added = builder.size - before
         batch.buffered += added
         self.buffered_bytes += added
-        delivery._batch = batch
-        delivery._index = batch.count
+        if delivery is not None:
+            delivery._batch = batch
+            delivery._index = batch.count
+            if on_delivery is not None:
+                batch.callbacks.append((on_delivery, delivery))
         batch.count += 1
-        if on_delivery is not None:
-            batch.callbacks.append((on_delivery, delivery))
         if builder.size >= limit:
             batch.closes_at_ms = now_ms
 

@@ -11,6 +11,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+import msgspec
+
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.client_core.deliveries import Delivery, ProducerBatch
 from kcluster.client_core.producer_id import NO_PRODUCER, ProducerId
@@ -21,6 +23,18 @@ from kcluster.wire.records.compression import Compression
 
 SEQUENCE_MAX: Final = 0x7FFFFFFF
 """The highest sequence number. The next one after it is 0."""
+
+
+class ProducerRecord(msgspec.Struct, gc=False):
+    """One record of a block for `ProducerCore.send_block`. Nothing checks its fields."""
+
+    value: bytes | None
+    key: bytes | None = None
+    headers: Sequence[Header] = ()
+    partition: int | None = None
+    timestamp_ms: int | None = None
+    """None stands for the time at which the block is sent."""
+    on_delivery: Callable[[Delivery], None] | None = None
 
 
 @dataclass(slots=True)

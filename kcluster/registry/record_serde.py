@@ -10,6 +10,8 @@ from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from msgspec.structs import replace
+
 from kcluster.basics.wording import printable
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.errors import InvalidInput
@@ -83,7 +85,7 @@ def make_encoding_line_parser(
         record = parse(line, number) if line.strip() else None
         if record is None:
             return None
-        return encode(record if key is None else record._replace(key=key, key_decoded=b""))
+        return encode(record if key is None else replace(record, key=key, key_decoded=b""))
 
     return parse_and_encode
 
@@ -187,8 +189,8 @@ class SchemaEncoder:
         encoded = self._encode_content(content, f"the {self._part} of line {record.number}")
         # Deserializers would prefer the schema in this header.
         stale = values.KEY_HEADER if is_key else values.VALUE_HEADER
-        record = record._replace(headers=[h for h in record.headers if h[0] != stale])
-        return record._replace(key=encoded) if is_key else record._replace(value=encoded)
+        record = replace(record, headers=[h for h in record.headers if h[0] != stale])
+        return replace(record, key=encoded) if is_key else replace(record, value=encoded)
 
     def _encode_content(self, content: bytes, place: str) -> bytes:
         """Encode a key or value with the schema. `content` is JSON, or a string without its quotes.

@@ -21,7 +21,8 @@ def read(file: Path) -> list[tuple[int, bytes]]:
         return os.read(descriptor, 1000)
 
     with produce_input.open_input(file) as stream:
-        return list(produce_input.read_lines(stream, LineReader(), read_chunk, checks_format=True))
+        chunks = produce_input.read_lines(stream, LineReader(), read_chunk, checks_format=True)
+        return [line for lines in chunks for line in lines]
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
@@ -37,6 +38,7 @@ def read(file: Path) -> list[tuple[int, bytes]]:
         ("a.jsonl", '\n{"Value":"x","Offset":0,"Key":"k","Partition":0}\n', "a.jsonl: line 2 "),
         ("a.CSV", "id;name\n1;tea\n", "begin with a header"),
         ("a.jsonl", '{"sensor": 1, "value": 2}\n{"sensor": 2, "value": 3}\n', ""),
+        ("a.jsonl", '{"timestamp": "2014-04-01", "value": 2}\n', ""),
         ("a.jsonl", '[{"a": 1}]\n[{"a": 2}]\n', ""),
         ("a.log", "[INFO] started\n[1] stopped\n", ""),
     ],
@@ -104,5 +106,5 @@ def test_a_retention_that_cannot_be_read_is_taken_as_the_default(
 
     monkeypatch.setattr(target_topic, "connect_admin", refuse)
     topic = target_topic.TargetTopic("orders", ConnectionTarget(), "", wait_for_topic=lambda: 1)
-    topic.check_sent_record(InputRecord(3, b"tea", timestamp_ms=1_600_000_000_000))
+    topic.check_sent_records([InputRecord(3, b"tea", timestamp_ms=1_600_000_000_000)])
     assert "not known (TOPIC_AUTHORIZATION_FAILED) but is 7d" in capsys.readouterr().err

@@ -3,10 +3,12 @@ from __future__ import annotations
 import random
 
 import pytest
+from msgspec.structs import asdict
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.client_core.partitioner import partition_of_key
 from kcluster.client_core.producer import DeliveredBatch, FailedBatch
+from kcluster.client_core.producer_partitions import ProducerRecord
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.metadata import MetadataRequest
 from kcluster.wire.messages.produce import ProduceRequest
@@ -408,3 +410,43 @@ def test_a_new_leader_ends_the_pause() -> None:
     ):
         cluster.step(core)
     assert cluster.now_ms <= 60_500
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_blocks_of_any_size_store_the_same_records_as_single_sends(seed: int) -> None:
+    rng = random.Random(seed)
+    offsets: list[int] = []
+    records = [
+        ProducerRecord(
+            value=rng.choice([None, b"", b"v" * rng.randrange(400)]),
+            key=b"%d" % rng.randrange(9),
+            headers=rng.choice([(), [("h", None)]]),
+            partition=rng.choice([None, 1]),
+            timestamp_ms=rng.choice([None, 0, 5000]),
+            on_delivery=rng.choice([None, lambda delivery: offsets.append(delivery.offset)]),
+        )
+        for _ in range(300)
+    ]
+    results = []
+    for sends_blocks in (False, True):
+        cluster = FakeCluster(seed)
+        cluster.create("orders", 3)
+        core = producer(cluster, batch_bytes=1000)
+        left = records
+        while left:
+            size = rng.randrange(1, 40)
+            if sends_blocks:
+                core.send_block("orders", left[:size], wall_ms=1000, now_ms=cluster.now_ms)
+            for record in [] if sends_blocks else left[:size]:
+                fields = asdict(record)
+                fields["timestamp_ms"] = {None: 1000}.get(record.timestamp_ms, record.timestamp_ms)
+                core.send("orders", **fields, now_ms=cluster.now_ms)
+            left = left[size:]
+            cluster.step(core)
+        finish(cluster, core)
+        offsets.clear()
+        for callback, delivery in core.callbacks:
+            callback(delivery)
+        results.append(({tp: log.records() for tp, log in cluster.logs.items()}, sorted(offsets)))
+    assert results[1] == results[0]
+    assert sum(map(len, results[1][0].values())) == 300

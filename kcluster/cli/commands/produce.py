@@ -232,7 +232,7 @@ def produce(
         target = TargetTopic(topic, brokers, at, session.wait_for_topic)
         producer._set_topic_created_callback(target.on_created)
         target.warn_if_name_is_a_partition()
-        lines: Iterable[tuple[int, bytes]]
+        lines: Iterable[produce_input.Lines]
         if whole:
             lines = produce_input.read_whole(stream, session.read_chunk, is_json=schema is not None)
         elif value is None:
@@ -244,7 +244,7 @@ def produce(
                 suggests_whole=checks_format and delimiter is None,
             )
         else:
-            lines = [(1, os.fsencode(value))]
+            lines = [[(1, os.fsencode(value))]]
             if checks_format:
                 produce_input.warn_of_value(value)
         scope = nullcontext() if transaction is None else session.in_transaction(aborts=abort)
@@ -252,13 +252,13 @@ def produce(
             if transaction is not None and is_typed:
                 ends = "aborts" if abort else "commits"
                 output.note(f"transaction {transaction}: Ctrl-D {ends} it, Ctrl-C aborts it")
-            for number, line in lines:
-                if (record := parse(line, number)) is not None:
-                    if checks_subject and _lacks_schema_id(record):
-                        checks_subject = False
-                        _warn_if_subject_exists(topic, cluster, bootstrap, registry)
-                    session.send(record, key_bytes, headers, partition)
-                    target.check_sent_record(record)
+            for block in produce_input.parse_blocks(lines, parse, session.block_records):
+                if checks_subject and any(map(_lacks_schema_id, block)):
+                    checks_subject = False
+                    _warn_if_subject_exists(topic, cluster, bootstrap, registry)
+                if block:
+                    session.send_block(block, key_bytes, headers, partition)
+                    target.check_sent_records(block)
 
 
 def _check_whole_input(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,11 +12,15 @@ from typing import IO, Any
 
 from kcluster.basics.command_hints import shell_quote
 from kcluster.cli.framework import output
-from kcluster.errors import InvalidInput
+from kcluster.errors import InvalidInput, KclusterError
 from kcluster.observe.files import ambiguous_lines, record_checks
 from kcluster.observe.files.encodings import LINE_BYTES_MAX, LineReader, decode_file, is_binary
+from kcluster.observe.files.jsonl import InputRecord, Parse, parse_record
 
 STANDARD_INPUT = "the input"
+Lines = list[tuple[int, bytes]]
+"""Lines that have arrived together, each after its number."""
+
 USE_WHOLE = "--whole writes all of it unchanged as one record"
 
 
@@ -52,7 +56,7 @@ def open_input(path: Path | None) -> Iterator[InputStream]:
 
 def read_whole(
     stream: InputStream, read_chunk: Callable[[int], bytes], *, is_json: bool
-) -> Iterator[tuple[int, bytes]]:
+) -> Iterator[Lines]:
     """Yield all of the input as line 1. Only JSON for a schema is converted to UTF-8."""
     content = bytearray()
     while stream.file is not None and (chunk := read_chunk(stream.file.fileno())):
@@ -65,7 +69,7 @@ def read_whole(
         value = decode_file(value, stream.name).encode()
         if not value.strip():
             raise InvalidInput(f"{stream.name} is empty", "--schema needs a JSON value")
-    yield 1, value
+    yield [(1, value)]
 
 
 def read_lines(
@@ -75,10 +79,10 @@ def read_lines(
     *,
     checks_format: bool,
     suggests_whole: bool = False,
-) -> Iterator[tuple[int, bytes]]:
-    """Yield each line with its number, as soon as it arrives. With `checks_format`, the first lines
-    that arrive together are judged by `warn_of_format`. With `suggests_whole`, the first binary
-    line gets a warning, and an error about the encoding names --whole."""
+) -> Iterator[Lines]:
+    """Yield the lines of each chunk of the input, as soon as it arrives. With `checks_format`, the
+    first lines that arrive together are judged by `warn_of_format`. With `suggests_whole`, the
+    first binary line gets a warning, and an error about the encoding names --whole."""
     number = 0
     is_last = False
     while not is_last:
@@ -94,10 +98,11 @@ def read_lines(
             suggests_whole = False
             what = f"{stream.name} is binary, but it is split into records at each newline byte"
             output.warning(f"{what}; {USE_WHOLE}, and -i lines turns off this warning")
-        for line in lines:
-            number += 1
-            if not stream.skips_empty_lines or line.strip():
-                yield number, line
+        numbered = list(enumerate(lines, number + 1))
+        number += len(lines)
+        if stream.skips_empty_lines:
+            numbered = [(at, line) for at, line in numbered if line.strip()]
+        yield numbered
         if reader.problem is not None:
             problem = reader.problem
             # Only the error for a line that is too long has no hint, and --whole would not help.
@@ -106,13 +111,30 @@ def read_lines(
             raise problem
 
 
+def parse_blocks(chunks: Iterable[Lines], parse: Parse, size: int) -> Iterator[list[InputRecord]]:
+    """Yield the records of the lines in blocks of at most `size`. No record waits for more input.
+
+    The error of a line is raised after the records before that line have been yielded."""
+    for lines in chunks:
+        for start in range(0, len(lines), size):
+            block = []
+            try:
+                for number, line in lines[start : start + size]:
+                    if (record := parse(line, number)) is not None:
+                        block.append(record)
+            except KclusterError:
+                yield block
+                raise
+            yield block
+
+
 def warn_of_format(source: str, numbered_lines: Sequence[tuple[bytes, int]]) -> None:
     """Print a warning if these lines, which become values, seem to have another format."""
     lines = [line for line, _ in numbered_lines]
     if record_checks.is_json_document(lines):
         what = f"{source} is a JSON document, but each of its lines becomes a record"
         output.warning(f"{what}; {USE_WHOLE}; or {record_checks.ONE_RECORD_A_LINE}")
-    elif record_checks.are_envelopes(lines):
+    elif record_checks.are_envelopes(lines) and _is_whole_record(lines[0]):
         _warn_of_envelopes(source)
     elif warning := ambiguous_lines.value_lines_warning(source, numbered_lines):
         output.warning(f"{warning}; then add -i jsonl; -i lines turns off this warning")
@@ -132,8 +154,17 @@ def warn_of_value(value: str) -> None:
             f"--file {shell_quote(name)} writes its lines, or with --whole all of it as one record"
         )
         output.warning(f"{what}; {fix}")
-    elif record_checks.are_envelopes([os.fsencode(value)]):
+    elif _is_whole_record(os.fsencode(value)):
         _warn_of_envelopes(STANDARD_INPUT)
+
+
+def _is_whole_record(line: bytes) -> bool:
+    """Whether -i jsonl would accept this line."""
+    try:
+        parse_record(line, 1)
+    except InvalidInput:
+        return False
+    return True
 
 
 def _warn_of_envelopes(source: str) -> None:

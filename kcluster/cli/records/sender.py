@@ -7,7 +7,7 @@ import os
 import select
 import signal
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
@@ -19,8 +19,10 @@ from kcluster.cli.framework import output
 from kcluster.cli.framework.signal_handlers import handle_signals
 from kcluster.cli.records import transport_and_errors
 from kcluster.client.producer import Producer
+from kcluster.client.producer_base import check_partition_and_timestamp
 from kcluster.client.runners.interrupts import defers_interrupts
 from kcluster.client_core.producer import DeliveredBatch, Delivery, FailedBatch, ProducerSettings
+from kcluster.client_core.producer_partitions import ProducerRecord
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
 from kcluster.observe.files.jsonl import InputRecord
 from kcluster.observe.files.record_checks import KEY_IS_REQUIRED
@@ -34,8 +36,9 @@ INPUT_CHECK_MS = 10
 FAILURE_CHECK_S = 0.1
 """While there is no input, the sender checks this often whether its producer has failed."""
 
-RESULT_CHECK_RECORDS = 200
-"""The number of records that are sent between two checks for failed deliveries."""
+BLOCK_RECORDS_MAX = 500
+"""The producer gets at most this many records at once, so that the brokers work on one block while
+the next one is encoded."""
 
 LARGE_BYTES = 32 << 10
 """The sender keeps the line number of each record whose value has at least this size, because a
@@ -101,6 +104,13 @@ class ProduceSession:
         self._outcome = TransactionOutcome.ABORTED
         """What has become of the transaction, if the settings have a transactional id."""
 
+    @property
+    def block_records(self) -> int:
+        """How many records a block may have. With a rate, it has those of one millisecond."""
+        if self.rate is None:
+            return BLOCK_RECORDS_MAX
+        return max(1, int(min(self.rate / 1000, BLOCK_RECORDS_MAX)))
+
     @contextmanager
     def flush_and_report_on_exit(self) -> Iterator[None]:
         """At the end of the block, wait for the records that it has sent, and report the result.
@@ -161,38 +171,47 @@ class ProduceSession:
         self._check_deliveries(self.producer.poll(timeout_ms))
 
     @defers_interrupts
-    def send(
-        self, record: InputRecord, key: bytes | None, headers: list[Header], partition: int | None
+    def send_block(
+        self,
+        records: Sequence[InputRecord],
+        key: bytes | None,
+        headers: list[Header],
+        partition: int | None,
     ) -> None:
+        """Send at most `block_records` records, and wait as long as the rate demands. The other
+        arguments are those of -k, -H and -p."""
         self.producer._raise_background_error()
-        timestamp_ms = record.timestamp_ms
-        if timestamp_ms and not self._has_warned_of_seconds and may_be_seconds(timestamp_ms):
+        check_partition_and_timestamp(partition, None)
+        block = []
+        for record in records:
+            outgoing = ProducerRecord(
+                record.value,
+                record.key if key is None else key,
+                [*headers, *record.headers] if record.headers else headers,
+                partition if record.partition is None else record.partition,
+                record.timestamp_ms,
+            )
+            if record.timestamp_ms and not self._has_warned_of_seconds:
+                self._warn_if_in_seconds(record.number, record.timestamp_ms)
+            if self._first_keyless_line is None and outgoing.key is None:
+                self._first_keyless_line = record.number
+            if record.partition is not None or len(record.value or b"") >= LARGE_BYTES:
+                outgoing.on_delivery = self._make_failure_callback(record)
+            block.append(outgoing)
+        self.producer._send_block(self.topic, block)
+        self._sent += len(block)
+        self._due += self._pause_s * len(block)
+        self._poll(0)
+        while (left_ms := int((self._due - time.monotonic()) * 1000)) > 0:
+            self._poll(left_ms)
+
+    def _warn_if_in_seconds(self, number: int, timestamp_ms: int) -> None:
+        if may_be_seconds(timestamp_ms):
             self._has_warned_of_seconds = True
             output.note(
-                f"line {record.number}: timestamp {timestamp_ms} is in 1970; timestamps are in"
+                f"line {number}: timestamp {timestamp_ms} is in 1970; timestamps are in"
                 " milliseconds, and this one may be in seconds"
             )
-        if key is None:
-            key = record.key
-        if key is None and self._first_keyless_line is None:
-            self._first_keyless_line = record.number
-        keeps_line = record.partition is not None or len(record.value or b"") >= LARGE_BYTES
-        self.producer.send(
-            self.topic,
-            record.value,
-            key,
-            [*headers, *record.headers] if record.headers else headers,
-            partition=partition if record.partition is None else record.partition,
-            timestamp_ms=record.timestamp_ms,
-            on_delivery=self._make_failure_callback(record) if keeps_line else None,
-        )
-        self._sent += 1
-        if self._pause_s:
-            self._due += self._pause_s
-            while (left_ms := int((self._due - time.monotonic()) * 1000)) > 0:
-                self._poll(left_ms)
-        elif self._sent % RESULT_CHECK_RECORDS == 0:
-            self._check_deliveries(self.producer.take())
 
     def _finish_interrupted(self) -> None:
         """Finish after Ctrl-C: wait up to GIVE_UP_S for the records in flight, and print the

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -71,13 +71,14 @@ class TargetTopic:
                 what = f"{self._name} is taken as a new topic, and not as a partition of {topic}"
                 output.warning(make_hints_runnable(f"{what}; for that partition: {command}"))
 
-    def check_sent_record(self, record: InputRecord) -> None:
-        """Check a record after the producer has taken it, so that the producer creates a missing
+    def check_sent_records(self, records: Sequence[InputRecord]) -> None:
+        """Check records after the producer has taken them, so that the producer creates a missing
         topic."""
-        if record.partition is not None and record.partition >= self._partition_count:
-            self._add_partitions_if_created(record.partition + 1)
-        if record.timestamp_ms is not None and self._checks_age:
-            self._warn_if_too_old(record.number, record.timestamp_ms)
+        for record in records:
+            if record.partition is not None and record.partition >= self._partition_count:
+                self._add_partitions_if_created(record.partition + 1)
+            if record.timestamp_ms is not None and self._checks_age:
+                self._warn_if_too_old(record.number, record.timestamp_ms)
 
     def _add_partitions_if_created(self, count: int) -> None:
         """Raise the number of partitions to `count` if this command has created the topic.

@@ -40,6 +40,7 @@ from kcluster.client.producer import Producer
 from kcluster.client.producer_base import ACKS
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.producer import Delivery, FailedBatch, ProducerSettings
+from kcluster.client_core.producer_partitions import ProducerRecord
 from kcluster.errors import ApiError, InvalidInput, UsageError
 from kcluster.wire.records.batches import Record
 from kcluster.wire.records.compression import Compression
@@ -131,6 +132,9 @@ class Writer:
         self._plan = plan
         self._producer: Producer | None = None
         """None until a broker has accepted a connection."""
+        self._block: list[ProducerRecord] = []
+        """The records of the lines that were read last. The producer gets them in one call, before
+        the input is read again."""
         self._partitions: list[int] = []
         # Short runs would otherwise all write to the first partition.
         self._turn = random.getrandbits(31) if plan.sticky_bytes else 0
@@ -159,7 +163,10 @@ class Writer:
         """Send the record of a line, which is None if the line is too long. Return False if it is
         known already that the record has failed."""
         try:
-            self.send(record)
+            if self._plan.is_sync:
+                self.send(record)
+            else:
+                self._block.append(self._route(record))
         except (ApiError, UsageError) as error:
             why = f"{error.what}: {error.why}" if isinstance(error, UsageError) else str(error)
             output.print_error(UsageError(f"line {number} was not written", why))
@@ -169,27 +176,39 @@ class Writer:
     def send(
         self, record: Record | None, on_delivery: Callable[[Delivery], None] | None = None
     ) -> None:
-        """Send a record, which is None if it is too large. Raises the errors that come at once."""
+        """Send one record at once, for --sync and for measuring its latency. It is None if it is
+        too large. Raises the errors that come at once."""
+        routed = self._route(record)
+        producer = self._connect(self._plan.max_block_ms)
+        delivery = producer.send(
+            self._plan.topic,
+            routed.value,
+            routed.key,
+            routed.headers,
+            partition=routed.partition,
+            on_delivery=on_delivery,
+        )
+        if self._plan.is_sync:
+            producer.wait(delivery, FOR_EVER_MS / 1000)
+
+    def _route(self, record: Record | None) -> ProducerRecord:
+        """Check the size of a record, wait until the topic is known, and choose the partition."""
         plan = self._plan
         size = 0 if record is None else _size_of(record)
         if record is None or size + BATCH_OVERHEAD_BYTES > plan.settings.request_bytes:
             why = f"max.request.size allows {plan.settings.request_bytes} bytes"
             raise InvalidInput("the record is too large", why)
-        producer = self._connect(plan.max_block_ms)
         if not self._partitions:
+            producer = self._connect(plan.max_block_ms)
             self._partitions = producer._writable_partitions(plan.topic, plan.max_block_ms)
         is_hashed = plan.hashes_keys and record.key is not None
         partition = None if is_hashed else self._take_turn(size)
-        delivery = producer.send(
-            plan.topic,
-            record.value,
-            record.key,
-            record.headers,
-            partition=partition,
-            on_delivery=on_delivery,
-        )
-        if plan.is_sync:
-            producer.wait(delivery, FOR_EVER_MS / 1000)
+        return ProducerRecord(record.value, record.key, record.headers, partition)
+
+    def _send_block(self, producer: Producer) -> None:
+        if block := self._block:
+            self._block = []
+            producer._send_block(self._plan.topic, block)
 
     def _take_turn(self, size: int) -> int:
         """Return the partition for a record of this size whose key does not choose one."""
@@ -205,6 +224,7 @@ class Writer:
         """Send records and print failures, until the input can be read or nothing is in flight."""
         timeout_ms = 0
         while self._producer is not None:
+            self._send_block(self._producer)
             is_idle = self._producer.is_idle
             self._print_failures(self._producer, timeout_ms)
             if is_idle or select.select([descriptor], [], [], 0)[0]:
@@ -232,6 +252,7 @@ class Writer:
             return
         with closing(self._producer) as producer:
             try:
+                self._send_block(producer)
                 producer.flush(FOR_EVER_MS / 1000)
             except Signalled:
                 output.warning("the last records were not acknowledged, and may be lost")

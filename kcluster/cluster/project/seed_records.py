@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
+from msgspec.structs import astuple
 
+from kcluster.client_core.deliveries import Delivery
+from kcluster.client_core.producer_partitions import ProducerRecord
 from kcluster.cluster.project.file import Project
 from kcluster.config.deletion import POLICY
-from kcluster.errors import ApiError, UsageError
+from kcluster.errors import ApiError, ErrorCode, UsageError
 from kcluster.observe.files.jsonl import InputRecord
 from kcluster.observe.files.record_checks import KEY_IS_REQUIRED, age_limit_ms
 
@@ -28,7 +31,8 @@ def fingerprint(records: Sequence[InputRecord]) -> str:
     """Return a hash of the records.
 
     It is the same for files that differ only in their empty lines."""
-    return hashlib.sha256(msgspec.msgpack.encode([record[1:] for record in records])).hexdigest()
+    without_numbers = [astuple(record)[1:] for record in records]
+    return hashlib.sha256(msgspec.msgpack.encode(without_numbers)).hexdigest()
 
 
 def check_records(
@@ -75,35 +79,32 @@ def write_records(
         for name in topics:
             with project.errors_with_location("topics", name, "records"):
                 records[name] = list(map(topic_encoder(registry, name, subjects), records[name]))
-    sent = []
+    errors: dict[tuple[str, int], ApiError | None] = {}
+    """The result of each record, by its topic and its line."""
+
+    def note_result(line: tuple[str, int], delivery: Delivery) -> None:
+        errors[line] = delivery.error
+
+    no_result = ApiError(ErrorCode.REQUEST_TIMED_OUT, "the record was not acknowledged in time")
     for topic in connection.admin.topics(topics):
-        with project.errors_with_location("topics", name := topic.name, "records"):
-            for record in _set_partitions_and_times(
-                connection, name, records[name], len(topic.partitions)
-            ):
-                delivery = producer.send(
-                    name,
-                    record.value,
-                    record.key,
-                    record.headers,
-                    partition=record.partition,
-                    timestamp_ms=record.timestamp_ms,
-                )
-                sent.append((name, record.number, delivery))
-    with suppress(ApiError):  # The error of a record is raised below, with its line.
-        producer.flush()
-    for name, number, delivery in sent:
-        try:
-            producer.wait(delivery)
-        except ApiError as error:
+        name = topic.name
+        with project.errors_with_location("topics", name, "records"):
+            block = list(_place_records(connection, name, records[name], len(topic.partitions)))
+            for record, outgoing in zip(records[name], block, strict=True):
+                errors[name, record.number] = no_result
+                outgoing.on_delivery = partial(note_result, (name, record.number))
+            producer._send_block(name, block)
+    producer.flush()
+    for (name, number), error in errors.items():
+        if error is not None:
             place = project.location_of("topics", name, "records")
             what = f"{place}: the record in line {number} was not written"
-            raise UsageError(what, error.with_code) from None
+            raise UsageError(what, error.with_code)
 
 
-def _set_partitions_and_times(
+def _place_records(
     connection: LocalConnection, topic: str, records: Sequence[InputRecord], partitions: int
-) -> Iterator[InputRecord]:
+) -> Iterator[ProducerRecord]:
     """Yield the records with the partition and timestamp to write.
 
     Records keep their partitions if the topic has all of them. They keep their timestamps if the
@@ -118,4 +119,4 @@ def _set_partitions_and_times(
         if partition is None and record.key is None:
             partition = record.number % partitions
         timestamp_ms = record.timestamp_ms if keeps_times else None
-        yield record._replace(partition=partition, timestamp_ms=timestamp_ms)
+        yield ProducerRecord(record.value, record.key, record.headers, partition, timestamp_ms)

@@ -15,7 +15,7 @@ import difflib
 import json
 import re
 from collections.abc import Callable, Sequence
-from typing import Annotated, Any, Final, NamedTuple
+from typing import Annotated, Any, Final
 
 import msgspec
 
@@ -26,7 +26,7 @@ from kcluster.wire.records.batches import Header
 EXAMPLE: Final = '{"key": "user-7", "value": "...", "headers": {"source": "web"}}'
 
 
-class InputRecord(NamedTuple):
+class InputRecord(msgspec.Struct, frozen=True, gc=False):
     """A record to write."""
 
     number: int

@@ -5,6 +5,8 @@ from __future__ import annotations
 import contextlib
 from typing import Final
 
+from msgspec.structs import replace
+
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import pluralize
 from kcluster.client_core.partitioner import partition_of_key
@@ -162,9 +164,9 @@ def send_malformed_record(context: TrialContext) -> None:
     records."""
     context.run_until_fault_point()
     topic, neighbour = _middle_record(context)
-    malformed = GARBAGE._replace(key=neighbour.key and GARBAGE.key)
+    malformed = replace(GARBAGE, key=neighbour.key and GARBAGE.key)
     if context.trial.is_single:  # The same key puts both records into one batch.
-        malformed = neighbour._replace(value=GARBAGE.value)
+        malformed = replace(neighbour, value=GARBAGE.value)
     context.run.send_input(context.phases.under, malformed=(topic, malformed))
     context.run.note(f"one of them, in {topic}, has a value that is not JSON and has no schema")
 
@@ -179,7 +181,7 @@ def send_tombstone(context: TrialContext) -> None:
     partition = neighbour.partition  # The same partition puts both records into one batch.
     if partition is None and neighbour.key is not None:
         partition = partition_of_key(neighbour.key, run.cluster.topic(topic).partitions)
-    tombstone = neighbour._replace(key=GARBAGE.key, value=None, partition=partition)
+    tombstone = replace(neighbour, key=GARBAGE.key, value=None, partition=partition)
     run.send_input(context.phases.under, malformed=(topic, tombstone))
     run.note(f"one of them, in {topic}, is a tombstone: it has a new key, and no value")
 
