@@ -14,7 +14,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 import zmq
-from zmq.utils.monitor import recv_monitor_message
 
 from kcluster.basics import clock
 from kcluster.basics.limits import LIMITS
@@ -124,7 +123,9 @@ class BusTransport:
                 self._wakeup.clear()
                 continue
             if socket is connection.monitor:
-                recv_monitor_message(socket)
+                # Each event of this monitor means a lost connection. `zmq.utils.monitor` could
+                # decode it, but imports asyncio and ssl.
+                socket.recv_multipart()
                 self._close_connection(connection)
                 events.append(ConnectionLost(connection.id))
                 continue
