@@ -1,7 +1,6 @@
 """Bus messages that move the cluster's clock forward (`core/cluster_clock.py`)."""
 
-from __future__ import annotations
-
+# Annotations are not postponed here: msgspec would compile each of them when a process starts.
 import msgspec
 
 

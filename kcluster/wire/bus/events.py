@@ -4,8 +4,7 @@ The field `schema` says which number stands for the coordinator in `process` and
 schema 1 that is 0. Clusters whose broker ids begin at 0 use schema 2, where it is -2.
 """
 
-from __future__ import annotations
-
+# Annotations are not postponed here: msgspec would compile each of them when a process starts.
 from collections.abc import Iterable
 
 import msgspec

@@ -6,12 +6,11 @@ Each kind of fault has a struct and a place in `Fault`. Its methods say which pr
 and how users see it; `world/faults.py` has what a process does with it.
 """
 
-from __future__ import annotations
-
+# Annotations are not postponed here: msgspec would compile each of them when a process starts.
 import errno
 import re
 from collections.abc import Container, Iterable
-from typing import TYPE_CHECKING, ClassVar, Final, Literal, TypeAlias
+from typing import TYPE_CHECKING, ClassVar, Final, Literal, Self, TypeAlias
 
 import msgspec
 
@@ -131,7 +130,7 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
         """The ids of the processes on both sides of the link."""
         return [*self.left, *self.right]
 
-    def with_bus_addresses(self, broker_ids: Container[int]) -> LinkFault:
+    def with_bus_addresses(self, broker_ids: Container[int]) -> Self:
         """Return a copy of the fault in which the process ids that the user gave are replaced by
         their addresses on the bus."""
         left = [bus_address_of_id(id, broker_ids) for id in self.left]
@@ -244,7 +243,7 @@ class DiskFault(BrokerFaultMixin, msgspec.Struct, frozen=True, tag="disk", tag_f
         """Whether the fault makes writes of this process fail."""
         return self.is_applied_by(id) and bool(self.is_full or self.errno)
 
-    def with_bus_addresses(self, broker_ids: Container[int]) -> DiskFault:
+    def with_bus_addresses(self, broker_ids: Container[int]) -> Self:
         ids = [bus_address_of_id(id, broker_ids) for id in self.brokers]
         return msgspec.structs.replace(self, brokers=ids)
 

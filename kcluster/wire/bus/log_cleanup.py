@@ -4,8 +4,7 @@ A client repeats `CleanUp` until nothing more is due. Each response says what th
 since the previous response, and why it keeps the rest.
 """
 
-from __future__ import annotations
-
+# Annotations are not postponed here: msgspec would compile each of them when a process starts.
 from typing import Final
 
 import msgspec

@@ -6,8 +6,7 @@
 `kcluster status`, `kcluster top` and the metrics use them.
 """
 
-from __future__ import annotations
-
+# Annotations are not postponed here: msgspec would compile each of them when a process starts.
 import re
 from collections.abc import Container
 from typing import Final, Literal, TypeAlias
@@ -126,7 +125,7 @@ class Replicas(msgspec.Struct, frozen=True, tag=True, omit_defaults=True):
     """For a watcher: partitions of which the broker no longer has a replica."""
     number: int = msgspec.field(default=0, name="told")
     """The number of this message to the watcher, see `Watch`."""
-    counters: BrokerCounters | None = None
+    counters: "BrokerCounters | None" = None
     transactions: list[CoordinatedTransaction] = []
     """The transactions that this broker coordinates and that have been open for over 1 s."""
     losses: list[str] = []

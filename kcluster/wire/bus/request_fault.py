@@ -1,7 +1,6 @@
 """The fault that makes brokers respond to requests with an error, late, or not at all."""
 
-from __future__ import annotations
-
+# Annotations are not postponed here: msgspec would compile each of them when a process starts.
 from collections.abc import Collection, Container
 from typing import ClassVar, Final, Self
 
@@ -68,7 +67,7 @@ class RequestFault(
     share: float = 1.0
     """The share of matching requests that fail, chosen at random."""
 
-    def resolve_partition(self, topics: Container[str]) -> RequestFault:
+    def resolve_partition(self, topics: Container[str]) -> Self:
         """Return the fault for partition 0 of "orders" if `topic` is "orders-0", and `topics` has
         only the first of these names. Otherwise, return this fault. Brokers decide this for each
         request, because either topic may be created after the fault."""

@@ -8,8 +8,7 @@ payload of `bus.ShareResponse`. The commands replace Kafka's APIs 83 to 87. A co
 late or twice.
 """
 
-from __future__ import annotations
-
+# Annotations are not postponed here: msgspec would compile each of them when a process starts.
 from typing import Final, NamedTuple
 
 import msgspec

@@ -1,8 +1,7 @@
 """Bus messages that have brokers roll their segments before a snapshot of the cluster is saved, so
 that it has little to copy."""
 
-from __future__ import annotations
-
+# Annotations are not postponed here: msgspec would compile each of them when a process starts.
 import msgspec
 
 

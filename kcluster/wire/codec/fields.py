@@ -65,12 +65,11 @@ class MessageField(msgspec.Struct, frozen=True, kw_only=True):
 @functools.cache
 def fields_of(cls: type[Struct]) -> tuple[MessageField, ...]:
     """The fields of a class, in the order in which they are encoded."""
-    hints = typing.get_type_hints(cls, include_extras=True)
-    return tuple(_build_field(info, hints[info.name]) for info in msgspec.structs.fields(cls))
+    return tuple(_build_field(info) for info in msgspec.structs.fields(cls))
 
 
-def _build_field(info: msgspec.structs.FieldInfo, hint: Any) -> MessageField:
-    versions, wire_type, is_array = _parse_annotation(hint)
+def _build_field(info: msgspec.structs.FieldInfo) -> MessageField:
+    versions, wire_type, is_array = _parse_annotation(info.type)
     assert versions is not None, f"{info.name} has no versions in its annotation"
     default = info.default
     if default is msgspec.NODEFAULT:
