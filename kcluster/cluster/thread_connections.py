@@ -19,7 +19,8 @@ from kcluster.client.admin import QUOTA_MS, Admin
 from kcluster.client.consumer import Consumer
 from kcluster.client.producer import Producer
 from kcluster.client.security.settings import ClientSecurity
-from kcluster.client.transport.connect import BootstrapServers, connect_over_bus
+from kcluster.client.transport.by_name import connect_over_bus
+from kcluster.client.transport.connect import BootstrapServers
 from kcluster.client_core.argument_types import IsolationLevel
 from kcluster.client_core.exchange import Timeouts
 from kcluster.client_core.producer_settings import ProducerSettings

@@ -16,6 +16,7 @@ from prometheus_client.core import Metric
 from kcluster.basics.addresses import format_address
 from kcluster.basics.process_ids import MONITORING_CLIENT_ID
 from kcluster.client.admin import GROUPS_MS, connect_admin
+from kcluster.client.transport import by_name  # noqa: F401 - not at the first request
 from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core.results import Group
 from kcluster.errors import KclusterError, UsageError

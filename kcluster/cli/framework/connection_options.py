@@ -59,11 +59,13 @@ def resolve_bootstrap(context: typer.Context, bootstrap: str | None) -> str | No
 
     The name need not have a saved address. This function is the callback of --bootstrap.
     """
+    if bootstrap is not None:
+        return bootstrap
     from kcluster.supervisor_client.saved_clusters import read_saved_cluster
 
-    saved = read_saved_cluster(context.params["cluster"]) if bootstrap is None else None
+    saved = read_saved_cluster(context.params["cluster"])
     if saved is None:
-        return bootstrap
+        return None
     command_hints.mark_cluster_as_saved()
     return saved.bootstrap
 

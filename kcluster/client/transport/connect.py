@@ -14,10 +14,7 @@ from typing import TYPE_CHECKING
 
 from kcluster.client.runners.driver import Transport
 from kcluster.client.transport.tcp import TcpTransport
-from kcluster.client.transport.zmq import BusTransport
 from kcluster.errors import ArgumentError, InvalidInput, NotRunning, UsageError
-from kcluster.supervisor_client.control import ControlClient
-from kcluster.supervisor_client.find import connect, running_cluster
 
 if TYPE_CHECKING:
     from kcluster.client.security.settings import ClientSecurity
@@ -57,6 +54,8 @@ class ConnectionTarget:
     ) -> Transport:
         where, security = self._resolve_settings()
         if where is None:
+            from kcluster.client.transport.by_name import connect_by_name  # noqa: PLC0415 - it imports zmq
+
             assert self.cluster is not None
             transport = connect_by_name(self.cluster)
         elif isinstance(where, Transport):
@@ -84,8 +83,11 @@ class ConnectionTarget:
         if isinstance(where, Transport):
             raise ArgumentError("user and security cannot be set for a transport that is open")
         if self.user is None:
-            cluster = self.cluster
-            return running_cluster(cluster).bootstrap if cluster is not None else where, security
+            if self.cluster is None:
+                return where, security
+            from kcluster.supervisor_client.find import running_cluster  # noqa: PLC0415 - rarely needed
+
+            return running_cluster(self.cluster).bootstrap, security
         if self.cluster is None or security is not None:
             raise ArgumentError(
                 "a client needs more than the name of its user",
@@ -104,34 +106,6 @@ def _require_address_or_name(where: BootstrapServers | None, cluster: str | None
             "both were given" if where is not None else "neither was given",
             'Producer("localhost:19092") or Producer(cluster="dev")',
         )
-
-
-def connect_by_name(cluster: str) -> Transport:
-    """Open a transport to the brokers of a local cluster that this user started."""
-    control = connect(cluster)
-    try:
-        return connect_over_bus(control, control.close)
-    except BaseException:
-        control.close()
-        raise
-
-
-def connect_over_bus(
-    control: ControlClient, on_close: Callable[[], None] = lambda: None
-) -> Transport:
-    """Open a ZeroMQ transport to the brokers of this supervisor. Raises UsageError when none is
-    running."""
-    transport = BusTransport(
-        control.process_states, on_close, is_ours=not control.describe().like_kafka
-    )
-    if not transport.brokers():
-        transport.close()
-        raise NotRunning(
-            f"no broker of cluster {control.name} is running",
-            "all its brokers are stopped or were killed",
-            f"kcluster start-broker --all -c {control.name}",
-        )
-    return transport
 
 
 def connect_over_tcp(bootstrap: str, security: ClientSecurity | None = None) -> TcpTransport:

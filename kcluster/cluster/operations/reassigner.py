@@ -133,7 +133,7 @@ class Reassigner:
 
         Raises UsageError with the text `failure_message` when the cluster refuses it."""
         from kcluster.client.admin import Admin  # noqa: PLC0415
-        from kcluster.client.transport.connect import connect_over_bus  # noqa: PLC0415
+        from kcluster.client.transport.by_name import connect_over_bus  # noqa: PLC0415
         from kcluster.client_core.exchange import TRANSIENT  # noqa: PLC0415
 
         def call_with_new_admin() -> T:

@@ -17,7 +17,7 @@ from kcluster.basics.command_hints import command_with_name
 from kcluster.basics.entry_names import Entry
 from kcluster.basics.partitions import OFFSETS_TOPIC
 from kcluster.client.admin import Admin
-from kcluster.client.transport.connect import connect_over_bus
+from kcluster.client.transport.by_name import connect_over_bus
 from kcluster.client_core import group_operations
 from kcluster.client_core.results import SHARE, STREAMS, Group
 from kcluster.errors import CorruptLogError, KclusterError, RemoteProtocolError

@@ -28,6 +28,7 @@ def run(arguments: ServerArguments) -> int:
     supervisor = socket.socket(socket.AF_UNIX)
     supervisor.connect(arguments.endpoint)
 
+    from kcluster.client.transport import by_name  # noqa: PLC0415, F401 - not at the first request
     from kcluster.client.transport.connect import ConnectionTarget  # noqa: PLC0415 - see above
     from kcluster.registry.server import serve  # noqa: PLC0415
     from kcluster.supervisor_client.cluster_file import read_cluster  # noqa: PLC0415

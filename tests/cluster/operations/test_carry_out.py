@@ -51,7 +51,7 @@ def codes(monkeypatch: pytest.MonkeyPatch) -> list[ErrorCode]:
         SimpleNamespace(do=do, unregister_broker=lambda broker: do(unregister_broker(broker)))
     )
     monkeypatch.setattr("kcluster.client.admin.Admin", lambda *_, **__: admin)
-    monkeypatch.setattr("kcluster.client.transport.connect.connect_over_bus", lambda control: None)
+    monkeypatch.setattr("kcluster.client.transport.by_name.connect_over_bus", lambda control: None)
     monkeypatch.setattr(carry_out, "POLL_S", 0)
     return codes
 

@@ -15,7 +15,8 @@ import pytest
 from kcluster.client.consumer import Consumer
 from kcluster.client.producer import Producer
 from kcluster.client.share_consumer import ShareConsumer
-from kcluster.client.transport.connect import connect_over_bus, connect_over_tcp
+from kcluster.client.transport.by_name import connect_over_bus
+from kcluster.client.transport.connect import connect_over_tcp
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
 from kcluster.client_core.classic_membership import MembershipSettings, MemberState
 from tests.support.commands import kcluster
