@@ -41,7 +41,7 @@ from typing import (
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client.number_checks import seconds_to_ms
 from kcluster.client_core import argument_types
-from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
+from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.client_core.results import NewTopic
 from kcluster.errors import ArgumentError
 from kcluster.old_names.renamed import NEW_NAMES, REQUIRED, rename_old_arguments

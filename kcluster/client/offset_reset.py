@@ -11,7 +11,7 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import join_truncated, pluralize
 from kcluster.client.admin import Admin
 from kcluster.client.trimming import offsets_at
-from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
+from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.client_core.results import Group
 from kcluster.errors import Unhealthy, UsageError
 

@@ -13,7 +13,7 @@ from datetime import datetime
 from typing import Final
 
 from kcluster.basics.quantities import parse_duration_ms, parse_integer
-from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
+from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.errors import InvalidInput, UsageError
 
 _CLOCK: Final = re.compile(r"\d\d:\d\d")

@@ -7,7 +7,7 @@ from typing import Final
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client.admin import Admin
-from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
+from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.client_core.operations import EARLIEST, LATEST, delete_records
 from kcluster.errors import ApiError, ErrorCode
 

@@ -27,7 +27,7 @@ The consumers
     consumer            fetches the assigned partitions; `consumer_settings` has its settings
     assigned_partition  the position in one partition
     fetch_buffer        the records that were not returned yet, each batch as a `fetched_batch`
-    consumer_types      the records and positions that users see
+    consumer_types      the records that users see; `offset_spec` has the positions that they give
     topic_pattern       finds the topics that match a pattern
     fetch_requests      builds Fetch requests
     partition_requests  builds the other requests for partitions
@@ -47,7 +47,8 @@ Admin
     coordinator_operations, transaction_operations, replica_operations, security_operations,
     member_operations, throttle_operations
                         operations on the subjects that they name
-    totals              operations that sum the records and sizes of topics, and the lag of groups
+    totals              operations that sum the records and sizes of topics
+    group_totals        the operation that sums the lag of groups
     batch_reader        operations that read record batches
     group_lag           adds up the lag of a group, and decides whether the total is complete
     marker_lag          finds out whether a lag consists only of transaction markers

@@ -11,11 +11,14 @@ Editors offer the values, and type checkers still accept a variable of the type 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Literal, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, Literal, Protocol, TypeAlias, TypeVar
 
-from kcluster.basics.partitions import TopicPartition
-from kcluster.client_core.consumer_types import OffsetSpec
-from kcluster.errors import ArgumentError
+from kcluster.basics.partitions import READ_COMMITTED, TopicPartition
+from kcluster.client_core.offset_spec import OffsetSpec
+from kcluster.errors import ArgumentError, InvalidInput
+
+ISOLATION_LEVELS: Final = {"read_uncommitted": 0, "read_committed": READ_COMMITTED}
+"""Kafka's numbers, by the names of its setting `isolation.level`."""
 
 Value_co = TypeVar("Value_co", covariant=True)
 
@@ -109,3 +112,14 @@ def resource_name(resource: ResourceName, kind: str) -> str:
     if name is None:
         raise ArgumentError(f"name must be str or a {kind}, not {resource!r}", "", "kind=...")
     return str(name)
+
+
+def isolation_level_code(name: str) -> int:
+    """Return Kafka's number for this isolation level. Raises UsageError for an unknown name."""
+    if name not in ISOLATION_LEVELS:
+        raise InvalidInput(
+            f"isolation_level cannot be {name!r}",
+            f"it must be {' or '.join(ISOLATION_LEVELS)}",
+            'isolation_level="read_committed"',
+        )
+    return ISOLATION_LEVELS[name]

@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from kcluster.basics.partitions import TopicPartition
-from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.client_core.fetched_batch import FetchedBatch
+from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.client_core.partition_requests import EARLIEST, LATEST
 
 EPOCHS_MAX: Final = 100

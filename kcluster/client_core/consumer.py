@@ -31,8 +31,9 @@ from collections.abc import Callable, Iterable, KeysView, Mapping
 from typing import Final
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
+from kcluster.client_core.argument_types import isolation_level_code
 from kcluster.client_core.assigned_partition import AssignedPartition, LeaderEpochHistory
-from kcluster.client_core.consumer_settings import ConsumerSettings, isolation_level_code
+from kcluster.client_core.consumer_settings import ConsumerSettings
 from kcluster.client_core.consumer_types import (
     ConsumerRecord,
     OffsetSpec,

@@ -5,12 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Final
 
-from kcluster.basics.partitions import READ_COMMITTED
-from kcluster.client_core.consumer_types import OffsetSpecType
+from kcluster.client_core.argument_types import isolation_level_code
+from kcluster.client_core.offset_spec import OffsetSpecType
 from kcluster.errors import InvalidInput
-
-ISOLATION_LEVELS: Final = {"read_uncommitted": 0, "read_committed": READ_COMMITTED}
-"""Kafka's numbers, by the names of its setting `isolation.level`."""
 
 OUT_OF_RANGE_PLACES: Final = (OffsetSpecType.NEAREST, OffsetSpecType.START, OffsetSpecType.END)
 
@@ -65,14 +62,3 @@ def with_isolation_level(
     if isolation_level == "read_uncommitted":
         return settings
     return replace(settings, isolation_level=isolation_level)
-
-
-def isolation_level_code(name: str) -> int:
-    """Return Kafka's number for this isolation level. Raises UsageError for an unknown name."""
-    if name not in ISOLATION_LEVELS:
-        raise InvalidInput(
-            f"isolation_level cannot be {name!r}",
-            f"it must be {' or '.join(ISOLATION_LEVELS)}",
-            'isolation_level="read_committed"',
-        )
-    return ISOLATION_LEVELS[name]

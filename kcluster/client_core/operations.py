@@ -15,8 +15,13 @@ from kcluster.basics.partitions import NO_LEADER, TopicPartition, topic_id_text
 from kcluster.client_core import partition_requests
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import ANY, Operation, Pause, SendRequest
-from kcluster.client_core.argument_types import BrokerId, ResourceName, TopicName, resource_name
-from kcluster.client_core.consumer_settings import isolation_level_code
+from kcluster.client_core.argument_types import (
+    BrokerId,
+    ResourceName,
+    TopicName,
+    isolation_level_code,
+    resource_name,
+)
 from kcluster.client_core.exchange import (
     ASK_AGAIN,
     METADATA_VERSION,

@@ -1,4 +1,4 @@
-"""Operations that add up the records and sizes of topics, and the lag of groups, for lists.
+"""Operations that add up the records and sizes of topics, for lists.
 
 A list has to appear while brokers are down, and for a user with few permissions. So these
 operations do not wait for a partition to get a leader, and after an error only the totals that
@@ -10,18 +10,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from kcluster.basics.partitions import NO_LEADER, TopicPartition, partitions_by_topic
+from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import Operation, Pause, SendRequest
 from kcluster.client_core.coordinator_operations import if_supported
 from kcluster.client_core.exchange import ASK_AGAIN
-from kcluster.client_core.group_lag import UNREADABLE, GroupLag, group_lag
-from kcluster.client_core.group_operations import (
-    committed_offsets_by_group,
-    group_offset_rows,
-    share_start_offsets,
-)
-from kcluster.client_core.operations import EARLIEST, LATEST, fetch_metadata, leaders_in_metadata
+from kcluster.client_core.operations import EARLIEST, LATEST
 from kcluster.client_core.partition_requests import (
     build_request_topics,
     list_offsets_request,
@@ -59,7 +53,7 @@ def topic_totals(topics: Sequence[r.Topic]) -> Operation[dict[str, TopicTotals]]
         for topic in topics
         for partition in topic.partitions
     }
-    starts, ends = yield from _log_ranges(leaders)
+    starts, ends = yield from log_ranges(leaders)
     records = {tp: max(0, end.offset - starts[tp].offset) for tp, end in ends.items()}
     sizes = yield from _log_sizes({tp: leaders[tp] for tp in ends})
     totals = {}
@@ -70,40 +64,6 @@ def topic_totals(topics: Sequence[r.Topic]) -> Operation[dict[str, TopicTotals]]
             size=_complete_sum(map(sizes.get, partitions)),
         )
     return totals
-
-
-def group_lags(groups: Sequence[r.Group]) -> Operation[dict[str, GroupLag]]:
-    """Return the lag of these groups by name. A group that was described with its offsets keeps
-    them, so that its total agrees with its rows."""
-    listings = [
-        r.GroupListing(group.group, group.state, group.protocol_type, group.type, group.coordinator)
-        for group in groups
-    ]
-    positions: dict[str, Mapping[TopicPartition, int | None]] = {}
-    positions |= yield from committed_offsets_by_group(listings)
-    shared = yield from share_start_offsets(listings)
-    for name, by_partition in shared.items():
-        positions[name] = {tp: start.offset for tp, start in by_partition.items()}
-    readable = [group for group in groups if group.group in positions]
-    topics = {name: {tp.topic for tp in offsets} for name, offsets in positions.items()}
-    for group in readable:
-        topics[group.group].update(tp.topic for member in group.members for tp in member.partitions)
-    leaders = leaders_in_metadata(
-        (yield from fetch_metadata(sorted(set().union(*topics.values()))))
-    )
-    starts, ends = yield from _log_ranges(leaders)
-    indexes = partitions_by_topic(leaders)
-    lags = {group.group: UNREADABLE for group in groups}
-    for group in readable:
-        name = group.group
-        partitions = (
-            TopicPartition(t, index) for t in topics[name] for index in indexes.get(t, ())
-        )
-        committed = {**dict.fromkeys(partitions), **positions[name]}
-        rows = group_offset_rows(group, committed, starts, ends, shared.get(name, {}))
-        by_key = {(row.topic, row.partition): row for row in rows + group.partitions}
-        lags[name] = group_lag(by_key.values())
-    return lags
 
 
 def _complete_sum(values: Iterable[int | None]) -> int | None:
@@ -138,7 +98,7 @@ def _ask_leaders(
     return (yield from if_supported(send_requests())) or {}
 
 
-def _log_ranges(leaders: Leaders) -> Operation[tuple[Offsets, Offsets]]:
+def log_ranges(leaders: Leaders) -> Operation[tuple[Offsets, Offsets]]:
     """Return the log start offsets and the high watermarks that the leaders report. Each partition
     with a high watermark also has a log start offset."""
     starts = yield from _available_offsets(leaders, EARLIEST)

@@ -10,7 +10,7 @@ from kcluster.basics import clock
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.basics.wording import deleted_unread_text, join_truncated, pluralize
 from kcluster.client.number_checks import require_count
-from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
+from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.client_core.results import SHARE, Group
 from kcluster.cluster import process_lookup
 from kcluster.cluster.connection import ClusterConnection

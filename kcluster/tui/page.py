@@ -6,15 +6,17 @@ Each page is one file in `pages/`: a class with its keys, its lines and its feed
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, ClassVar, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeVar
 
 from kcluster.observe.diagnosis.steps import Step
 from kcluster.observe.snapshot import PartitionStatus
-from kcluster.tui.actions import ClusterAction
 from kcluster.tui.keys import KeyBinding
 from kcluster.tui.view import View
 from kcluster.tui.widgets.dialog import Dialog
 from kcluster.tui.widgets.lines import Line
+
+if TYPE_CHECKING:  # The first picture needs no action, and so no operation of `cluster`.
+    from kcluster.tui.actions import ClusterAction
 
 FAR = 10**9
 """The number of rows by which the keys Home and End move."""

@@ -8,7 +8,8 @@ import pytest
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.client_core import group_operations, operations
-from kcluster.client_core.totals import RESPONSE_MS, TopicTotals, group_lags, topic_totals
+from kcluster.client_core.group_totals import group_lags
+from kcluster.client_core.totals import RESPONSE_MS, TopicTotals, topic_totals
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages import describe_log_dirs as ld
 from kcluster.wire.records.batches import Record

@@ -52,6 +52,7 @@ def test_an_error_before_the_application_restores_the_terminal(
 
 
 @pytest.mark.extended
-def test_the_first_picture_needs_no_textual() -> None:
-    program = "import sys, kcluster.tui.first_picture; sys.exit('textual' in sys.modules)"
+@pytest.mark.parametrize("module", ["textual", "kcluster.tui.actions", "kcluster.client"])
+def test_the_first_picture_does_not_import(module: str) -> None:
+    program = f"import sys, kcluster.tui.first_picture; sys.exit({module!r} in sys.modules)"
     assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0

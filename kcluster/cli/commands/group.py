@@ -44,9 +44,9 @@ from kcluster.client.offset_reset import compute_reset_offsets, require_inactive
 from kcluster.client.position_parser import parse_position
 from kcluster.client_core.group_lag import GroupLag
 from kcluster.client_core.group_operations import try_delete_groups
+from kcluster.client_core.group_totals import group_lags
 from kcluster.client_core.marker_lag import partitions_with_only_markers
 from kcluster.client_core.results import SHARE, STREAMS, Group
-from kcluster.client_core.totals import group_lags
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, KclusterError, NotFound, UsageError
 
 if TYPE_CHECKING:

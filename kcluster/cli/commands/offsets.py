@@ -23,7 +23,7 @@ from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import traits
 from kcluster.client import position_parser, trimming
 from kcluster.client.admin import Admin
-from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
+from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.client_core.operations import EARLIEST, LATEST, MAX_TIMESTAMP
 from kcluster.client_core.results import Offset
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, Unhealthy

@@ -22,8 +22,8 @@ from kcluster.cli.scripts.script import Arguments, parse_integer
 from kcluster.client.admin import Admin
 from kcluster.client.offset_reset import compute_reset_offsets
 from kcluster.client.trimming import offsets_at
-from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.client_core.group_operations import fetch_group_offsets, try_delete_offsets
+from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.client_core.operations import raise_for_error
 from kcluster.config import INT_MAX
 from kcluster.errors import ApiError, InvalidInput, NotFound, Unhealthy

@@ -16,7 +16,7 @@ from kcluster.basics.wording import pluralize
 from kcluster.client.admin import GROUPS_MS, Admin
 from kcluster.client.offset_reset import compute_reset_offsets, require_inactive_group
 from kcluster.client.position_parser import parse_position
-from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
+from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.client_core.results import STREAMS, GroupMember
 from kcluster.tui.admin_actions import admin_action, command_line, do_if_confirmed
 from kcluster.tui.groups.members import MEMBERS_MAX, StartedMember, StartedMembers

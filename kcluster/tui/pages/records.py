@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client.position_parser import parse_position
-from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
+from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.errors import UsageError
 from kcluster.tui.keys import COPY, FORMAT, KeyBinding
 from kcluster.tui.page import FAR, PageHost

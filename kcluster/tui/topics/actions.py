@@ -20,7 +20,7 @@ from kcluster.client import trimming
 from kcluster.client.admin import Admin
 from kcluster.client.position_parser import parse_position
 from kcluster.client.producer import Producer
-from kcluster.client_core.consumer_types import OffsetSpecType
+from kcluster.client_core.offset_spec import OffsetSpecType
 from kcluster.config.topics import TOPIC_SETTINGS, check_topic_config
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import ApiError, UsageError
