@@ -105,13 +105,15 @@ part-live: $(TEST_READY)
 
 # The tests of clusters, files, sockets and processes, on Linux with macOS imitated:
 # tests/compat/portable/macos.py says what that covers. It prints what is left out, and why.
-AS_MACOS = PYTHONPATH=$(CURDIR)/tests/compat/portable/site:$(PYTHONPATH) $(PY) -m pytest -rs \
+AS_MACOS = PYTHONPATH=$(CURDIR)/tests/compat/portable/site:$(PYTHONPATH) $(PY) -m pytest -rfEs \
 	-W ignore::pytest.PytestAssertRewriteWarning
 IMPORTS_TEST = tests/pytest_plugin/test_plugin.py::test_an_unused_plugin_imports_nothing
 test-portable: $(TEST_READY)
 	@echo "left out: kqueue, F_FULLFSYNC, forks that crash: see tests/compat/portable/macos.py"
 	@echo "left out: $(IMPORTS_TEST): the imitation imports modules itself"
-	$(AS_MACOS) -n 4 --dist loadfile -m "not long" --deselect $(IMPORTS_TEST) \
+	@echo "left out: the suites long, advice and catalogue, which have their own targets"
+	$(AS_MACOS) -n 4 --dist loadfile -m "not (long or advice or catalogue)" \
+		--deselect $(IMPORTS_TEST) \
 		tests/live tests/processes tests/cluster tests/pytest_plugin tests/compat/portable tests/world
 
 # The part of test-portable that takes only a few seconds.

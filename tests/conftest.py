@@ -16,6 +16,7 @@ import contextlib
 import fcntl
 import gc
 import os
+import resource
 import signal
 import sys
 from collections.abc import Generator, Iterator
@@ -47,6 +48,9 @@ settings.register_profile(
     "no-shrinking", settings.get_profile("seeded"), phases=(Phase.explicit, Phase.generate)
 )
 settings.load_profile("seeded")
+
+OPEN_FILES = 1024
+"""The limit that most users of Linux have."""
 
 
 @pytest.fixture
@@ -107,11 +111,15 @@ def _librdkafka_clients() -> int:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Report to `tests/run.py` if it has started this process.
+    """Raise the limit of open files, and report to `tests/run.py` if it has started this process.
 
     The variable is removed, so that neither workers nor the runs of pytest that tests start report
     as well.
     """
+    # One process runs the fixtures of many files. A terminal of macOS has only 256 open files.
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if soft < OPEN_FILES <= hard:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, hard))
     if path := os.environ.pop(run.OUTCOMES_VARIABLE, None):
         config.pluginmanager.register(run.Outcomes(path))
 

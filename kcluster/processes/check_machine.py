@@ -222,7 +222,7 @@ def check_memory() -> Iterator[DoctorFinding]:
     free_bytes = psutil_queries.available_memory_bytes()
     if free_bytes is None:
         text = "unknown: psutil cannot tell how much is available; a broker needs 60 MB or more"
-        yield DoctorFinding("memory", WARNING, text)
+        yield DoctorFinding("memory", WARNING, text, "top shows how much is free")
         return
     text = f"{_format_size(free_bytes)} available"
     if free_bytes < MEMORY_LOW:

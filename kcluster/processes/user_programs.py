@@ -7,6 +7,9 @@ process. The mark finds a descendant that has left the group, as a daemon does.
 A program in the foreground stays in the group of this process, because it could otherwise not read
 from the terminal. It may leave processes behind, as Gradle does with its daemon.
 
+macOS hides the environment of its own programs, such as /bin/sh, and so their mark (xnu:
+`omit_env_vars` in kern_sysctl.c). Those are found by their group, or else by their parents.
+
 A guard process stops the programs when this process is killed. It is a shell that reads from a
 pipe, and runs this module when the pipe closes.
 
@@ -34,6 +37,7 @@ from typing import Any, Final
 from kcluster.basics import clock, interpreter, open_files
 from kcluster.errors import InvalidInput
 from kcluster.world import psutil_queries
+from kcluster.world.process_table import is_alive
 
 MARK: Final = "KCLUSTER_PROGRAM"
 FOREGROUND: Final = "foreground/"
@@ -85,6 +89,7 @@ class ProgramRunner:
         self._has_run_commands = False
         self._marks: dict[subprocess.Popen[bytes], str] = {}
         """The programs of `start`."""
+        self._hidden: dict[subprocess.Popen[bytes], list[int]] = {}
         cleanup_command = interpreter.python_command(__name__, str(self.directory), self._mark)
         self._guard = subprocess.Popen(
             ["/bin/sh", "-c", GUARD, "sh", *cleanup_command],
@@ -136,15 +141,14 @@ class ProgramRunner:
 
     def signal(self, process: subprocess.Popen[bytes], number: int) -> None:
         """Send a signal to a program and its descendants."""
-        _signal_marked_processes(self._marks[process], self._pids_to_signal(process), number)
+        self._note_hidden_descendants(process)
+        _signal_marked_processes(self._marks[process], self._targets(process), number)
 
     def is_running(self, process: subprocess.Popen[bytes]) -> bool:
         """Whether a program, or one of its descendants, still runs."""
         if process.poll() is None or any(_find_marked_pids(self._marks[process])):
             return True
-        # macOS hides the environment of its own programs, such as /bin/sh, and so their mark (xnu:
-        # `omit_env_vars` in kern_sysctl.c).
-        return any(map(_has_active_member, self._pids_to_signal(process)))
+        return any(map(_reaches_active_process, self._targets(process)))
 
     def terminate(self, process: subprocess.Popen[bytes]) -> int | None:
         """Return the exit code of a program that has exited.
@@ -161,8 +165,10 @@ class ProgramRunner:
     def kill(self, process: subprocess.Popen[bytes]) -> None:
         """Kill a program, if it still runs, and its descendants."""
         if process in self._marks:
-            _kill_marked_processes(self._marks[process], self._pids_to_signal(process))
+            self._note_hidden_descendants(process)
+            _kill_marked_processes(self._marks[process], self._targets(process))
             del self._marks[process]
+            self._hidden.pop(process, None)
             self._send_pids_to_guard()
         process.wait()
 
@@ -196,6 +202,18 @@ class ProgramRunner:
         if not self._marks[process].startswith(FOREGROUND):
             return [-process.pid]
         return [process.pid] if process.returncode is None else []
+
+    def _note_hidden_descendants(self, process: subprocess.Popen[bytes]) -> None:
+        """Find the descendants of a program in the foreground whose environment is hidden. Only
+        their parents lead to them, and a signal may end those first."""
+        if process.pid in self._pids_to_signal(process):
+            pids = psutil_queries.descendant_pids(process.pid) or []
+            self._hidden[process] = [pid for pid in pids if not psutil_queries.environment_of(pid)]
+
+    def _targets(self, process: subprocess.Popen[bytes]) -> list[int]:
+        """Return the pids with which `os.kill` reaches a program without the help of its mark."""
+        self._hidden[process] = list(filter(is_alive, self._hidden.get(process, [])))
+        return [*self._pids_to_signal(process), *self._hidden[process]]
 
     def _send_pids_to_guard(self) -> None:
         assert self._guard.stdin is not None
@@ -251,11 +269,11 @@ def _find_marked_pids(env_marker: str) -> Iterator[int]:
             yield pid
 
 
-def _has_active_member(target: int) -> bool:
-    """Whether a process runs in the group that `os.kill` reaches with this negative number."""
+def _reaches_active_process(target: int) -> bool:
+    """Whether `os.kill` reaches a running process with this pid, or minus the id of a group."""
     for pid in psutil_queries.all_pids() or []:
         with contextlib.suppress(OSError):  # The process has exited.
-            if -os.getpgid(pid) == target and psutil_queries.is_active(pid):
+            if target in (pid, -os.getpgid(pid)) and psutil_queries.is_active(pid):
                 return True
     return False
 

@@ -83,6 +83,7 @@ def imitate() -> None:
     """Change this process. Call it before other modules are imported, which look for functions."""
     # Python's own event loops keep epoll, in place of kqueue.
     vars(selectors)["select"] = SimpleNamespace(**vars(select))
+    vars(selectors).pop("EpollSelector", None)
     for module, names in LINUX_ONLY.items():
         for name in names.split():
             if hasattr(module, name):

@@ -5,13 +5,13 @@ from __future__ import annotations
 import shlex
 import socket
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from kcluster import Cluster
-from kcluster.basics import open_files
 from kcluster.errors import ApiError, UsageError
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.network import ports
@@ -24,6 +24,14 @@ pytestmark = [
     pytest.mark.skipif(platform.IS_LINUX, reason="make test-portable imitates macOS for them"),
 ]
 
+WITH_256_OPEN_FILES = """
+from resource import RLIMIT_NOFILE, getrlimit, setrlimit
+setrlimit(RLIMIT_NOFILE, (256, getrlimit(RLIMIT_NOFILE)[1]))
+from kcluster import Cluster
+with Cluster() as cluster:
+    print(len(cluster.status().brokers), getrlimit(RLIMIT_NOFILE)[0])
+"""
+
 
 @pytest.fixture(scope="module")
 def cluster(live_home: Path) -> Iterator[Cluster]:
@@ -31,9 +39,9 @@ def cluster(live_home: Path) -> Iterator[Cluster]:
         yield cluster
 
 
-def test_a_program_with_a_cluster_keeps_its_256_open_files(cluster: Cluster) -> None:
-    assert cluster.status().brokers
-    assert open_files.limit() == 256
+def test_a_program_with_a_cluster_keeps_its_256_open_files(live_home: Path) -> None:
+    words = [sys.executable, "-c", WITH_256_OPEN_FILES]
+    assert subprocess.check_output(words, timeout=TIMEOUT_S).split() == [b"3", b"256"]
 
 
 def test_a_killed_leader_is_replaced_and_comes_back(cluster: Cluster) -> None:

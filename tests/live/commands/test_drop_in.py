@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.processes.network.ports import port_problem
+from kcluster.world import platform
 from tests.support.live.command_line import ok
 
 pytestmark = [pytest.mark.live, pytest.mark.extended, pytest.mark.timeout(180)]
@@ -66,6 +67,7 @@ def commands_in(log: list[str]) -> list[list[str]]:
     return [shlex.split(line)[1:] for line in log if line.strip().startswith("kcluster ")]
 
 
+@pytest.mark.skipif(not platform.IS_LINUX, reason="the entry point of the image needs Linux")
 @pytest.mark.usefixtures("live_home")
 def test_a_group_survives_broker_1_after_the_command_in_the_log(
     tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
