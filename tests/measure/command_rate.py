@@ -12,6 +12,7 @@ is a median of the rounds, and each ratio compares the runs of one round.
 from __future__ import annotations
 
 import argparse
+import compileall
 import os
 import statistics
 import subprocess
@@ -90,6 +91,8 @@ class Comparison:
         self._printed = directory / "printed"
         packages = {"kcluster": Path(__file__).parents[2], "previous": previous}
         self._releases = {name: package for name, package in packages.items() if package}
+        for package in self._releases.values():
+            compileall.compile_dir(package / "kcluster", quiet=1)  # as an installation does
         self.runs: dict[str, dict[str, list[Run]]] = defaultdict(lambda: defaultdict(list))
 
     def _commands(self, ours: str, kcats: str) -> dict[str, list[str]]:

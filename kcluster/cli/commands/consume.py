@@ -41,7 +41,12 @@ from kcluster.client.runners.driver import Transport
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
 from kcluster.observe.files.record_json import escape_for_terminal, format_json_line
-from kcluster.observe.files.record_template import Template, format_record, parse_template
+from kcluster.observe.files.record_template import (
+    VALUE_LINE,
+    Template,
+    format_records,
+    parse_template,
+)
 
 if TYPE_CHECKING:
     from kcluster.registry.record_serde import RecordFormatter
@@ -226,7 +231,7 @@ def consume(
     if text is not None:
         search_decoder = decoder.search_decoder() if decoder else None
         grep = GrepSearch(text, search_decoder, ignores_case=ignores_case)
-    line = _record_formatter(fields, decoder, is_json=output_format is ConsumeFormat.JSONL)
+    format_block = _block_formatter(fields, decoder, is_json=output_format is ConsumeFormat.JSONL)
 
     brokers = connection_options.broker_target(cluster, bootstrap)
     masking: AbstractContextManager[RecordTransform] = nullcontext(lambda records: records)
@@ -239,7 +244,7 @@ def consume(
         masking = consume_masked.open_masker(source, topics, position, mask, strict=strict)
 
     def print_records(records: Sequence[ConsumerRecord]) -> None:
-        output.write_bytes(b"".join(map(line, change(records))))
+        output.write_bytes(format_block(change(records)))
 
     session = ConsumeSession(
         topics,
@@ -280,29 +285,24 @@ def consume(
             raise
 
 
-def _record_formatter(
+def _block_formatter(
     fields: Template | None, formatter: RecordFormatter | None, *, is_json: bool
-) -> Callable[[ConsumerRecord], bytes]:
-    """Return the function that formats a record for output. `fields` is the template of -f."""
+) -> Callable[[Sequence[ConsumerRecord]], bytes]:
+    """Return the function that formats the records of one poll. `fields` is the template of -f."""
     is_terminal = sys.stdout.isatty()
     if fields is not None:
-        if not is_terminal:
-            return partial(format_record, fields)
-        # The user's own escape sequences between the fields stay, such as colours.
-        return lambda consumed: b"".join(
-            part
-            if isinstance(part, bytes)
-            else escape_for_terminal(format_record([part], consumed))
-            for part in fields
-        )
-    line: Callable[[ConsumerRecord], bytes] = format_json_line if is_json else _value_line
+        return partial(format_records, fields, escapes_fields=is_terminal)
+    if formatter is None and not is_json:
+        return partial(format_records, VALUE_LINE, escapes_fields=is_terminal)
+    line: Callable[[ConsumerRecord], bytes] = format_json_line
     if formatter is not None:
         line = formatter.json_line if is_json else formatter.value_line
-    return (lambda consumed: escape_for_terminal(line(consumed))) if is_terminal else line
 
+    def format_lines(records: Sequence[ConsumerRecord]) -> bytes:
+        text = b"".join(map(line, records))
+        return escape_for_terminal(text) if is_terminal else text
 
-def _value_line(consumed: ConsumerRecord) -> bytes:
-    return (consumed.record.value or b"") + b"\n"
+    return format_lines
 
 
 def _check_mask_options(mask: Path | None, strict: bool | None, values: Sequence[object]) -> None:

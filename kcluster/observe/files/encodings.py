@@ -57,6 +57,7 @@ END_OF_FILE: Final = b"\x1a"
 
 _CONTROL: Final = re.compile(rb"[\x00-\x08\x0b\x0e-\x1a\x1c-\x1f\x7f]")
 """Control characters that text does not contain. Tab, form feed and escape are allowed."""
+_NO_CONTROLS: Final = _CONTROL.sub(b"", bytes(range(256)))
 
 
 def normalize_encoding(name: str) -> str:
@@ -104,7 +105,8 @@ def is_binary(content: bytes) -> bool:
         content.decode()
     except UnicodeDecodeError:
         return True
-    return _CONTROL.search(content) is not None
+    # All input of `produce` comes here, and `_CONTROL.search` would take five times as long.
+    return bool(content.translate(None, _NO_CONTROLS))
 
 
 def compression_error(content: bytes, command: str = "") -> UsageError | None:
@@ -318,7 +320,7 @@ class LineReader:
             lines += self._handle_overlong_line(lines)
         if self._requested_encoding == BINARY:
             return lines
-        return [line[:-1] if line[-1:] == b"\r" else line for line in lines]
+        return [line.removesuffix(b"\r") for line in lines]
 
     def _split_final_bytes(self, rest: bytes) -> list[bytes]:
         if self._is_data:

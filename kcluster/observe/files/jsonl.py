@@ -75,7 +75,7 @@ class JsonRecord(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
 
 
 FIELDS: Final = tuple(JsonRecord.__struct_fields__)
-_NAMES: Final = tuple(f'"{name}"'.encode() for name in FIELDS)
+_NAME: Final = re.compile(f'"(?:{"|".join(FIELDS)})"'.encode())
 OTHER_NAMES: Final = {"payload": "value", "message": "value", "ts": "timestamp"}
 """Maps field names of other tools, such as kcat, to the names used here."""
 
@@ -89,7 +89,8 @@ def parse_record(
     one. `check` gets the fields and the number of a valid line that has no field `key`."""
     try:
         record = _DECODER.decode(line)
-        if record.headers or b"\\u" in line or any(line.count(name) > 1 for name in _NAMES):
+        names = _NAME.findall(line)
+        if record.headers or b"\\u" in line or len(set(names)) < len(names):
             _reject_duplicate_fields(line)
         if not record.value and record.value_base64 is msgspec.UNSET:
             raise ValueError('it has no value; for a tombstone, write {..., "value": null}')
@@ -147,6 +148,8 @@ def _text_or_base64_to_bytes(
 
 def _parse_headers(json_record: JsonRecord) -> list[Header]:
     if not json_record.header_list:
+        if not json_record.headers:
+            return []
         return [(n, None if v is None else v.encode()) for n, v in json_record.headers.items()]
     # `consume` writes both fields. `headers` is for programs that do not know `header_list`.
     headers: list[Header] = []

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.errors import InvalidInput
+from kcluster.observe.files.record_json import escape_for_terminal
 
 Template = list[str | bytes]
 """A parsed template has the letters of fields as `str`, and the text between them as `bytes`."""
+
+VALUE_LINE: Final[Template] = ["s", b"\n"]
+"""The template `%s\\n`, which `consume` uses by default."""
 
 FIELDS: Final[dict[str, Callable[[ConsumerRecord], bytes]]] = {
     "t": lambda consumed: consumed.tp.topic.encode(),
@@ -66,7 +71,16 @@ def parse_template(text: str) -> Template:
     return parts
 
 
-def format_record(template: Template, consumer_record: ConsumerRecord) -> bytes:
-    return b"".join(
-        part if isinstance(part, bytes) else FIELDS[part](consumer_record) for part in template
-    )
+def format_records(
+    template: Template, records: Sequence[ConsumerRecord], *, escapes_fields: bool = False
+) -> bytes:
+    """Return the text of all records. With `escapes_fields`, it is safe for a terminal. The user's
+    own escape sequences between the fields stay, such as colours."""
+    columns: list[Iterable[bytes]] = []
+    for part in template:
+        if isinstance(part, bytes):
+            columns.append([part] * len(records))
+        else:
+            contents = map(FIELDS[part], records)
+            columns.append(map(escape_for_terminal, contents) if escapes_fields else contents)
+    return b"".join(itertools.chain.from_iterable(zip(*columns, strict=True)))

@@ -112,6 +112,7 @@ def test_a_format_is_checked_before_anything_is_read() -> None:
         TopicPartition("t", 1), Record(None, b"k", [("h", b"x")], 9, 5)
     )
     parts = record_template.parse_template("%t-%p@%o\\t%k=%s %S %T %h 100%%\\x1f")
-    assert record_template.format_record(parts, consumer_record) == b"t-1@5\tk= -1 9 h=x 100%\x1f"
+    expected = b"t-1@5\tk= -1 9 h=x 100%\x1f"
+    assert record_template.format_records(parts, [consumer_record] * 2) == expected * 2
     with pytest.raises(UsageError, match="unknown field %q"):
         record_template.parse_template("%q")
