@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from kcluster.cli import main
-from kcluster.cli.records import produce_input, target_topic
+from kcluster.cli.records import produce_input, sender, target_topic
 from kcluster.client.transport.connect import ConnectionTarget
+from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.errors import ApiError, ErrorCode, InvalidInput
 from kcluster.observe.files.encodings import LineReader
 from kcluster.observe.files.jsonl import InputRecord
@@ -108,3 +111,21 @@ def test_a_retention_that_cannot_be_read_is_taken_as_the_default(
     topic = target_topic.TargetTopic("orders", ConnectionTarget(), "", wait_for_topic=lambda: 1)
     topic.check_sent_records([InputRecord(3, b"tea", timestamp_ms=1_600_000_000_000)])
     assert "not known (TOPIC_AUTHORIZATION_FAILED) but is 7d" in capsys.readouterr().err
+
+
+def test_a_rate_does_not_make_up_for_a_pause_of_the_input(monkeypatch: pytest.MonkeyPatch) -> None:
+    now_s = 0.0
+
+    def poll(timeout_ms: int) -> list[object]:
+        nonlocal now_s
+        now_s += timeout_ms / 1000
+        return []
+
+    monkeypatch.setattr(sender, "time", SimpleNamespace(monotonic=lambda: now_s))
+    session = sender.ProduceSession(
+        Mock(poll=poll), ProducerSettings(), topic="orders", at="", rate=10_000, key_hint=""
+    )
+    now_s = 60.0
+    for _ in range(20_000 // session.block_records):
+        session.send_block([InputRecord(1, b"tea")] * session.block_records, None, [], None)
+    assert now_s == pytest.approx(62 - sender.CATCH_UP_S, abs=0.01)

@@ -40,6 +40,10 @@ BLOCK_RECORDS_MAX = 500
 """The producer gets at most this many records at once, so that the brokers work on one block while
 the next one is encoded."""
 
+CATCH_UP_S = 0.1
+"""How many seconds of delay --rate makes up for by sending faster. The limit prevents a burst after
+a pause of the input."""
+
 LARGE_BYTES = 32 << 10
 """The sender keeps the line number of each record whose value has at least this size, because a
 broker may refuse the record as too large."""
@@ -97,6 +101,8 @@ class ProduceSession:
         """The first record that was refused, if it was large or named its partition."""
         self._has_partition = False
         """Whether a refused record had a partition, so that its topic is not what is missing."""
+        self._has_refused_several = False
+        """Whether a refused batch had more than one record."""
         self._first_keyless_line: int | None = None
         self._has_warned_of_seconds = False
         self._commits = False
@@ -200,7 +206,7 @@ class ProduceSession:
             block.append(outgoing)
         self.producer._send_block(self.topic, block)
         self._sent += len(block)
-        self._due += self._pause_s * len(block)
+        self._due = max(self._due, time.monotonic() - CATCH_UP_S) + self._pause_s * len(block)
         self._poll(0)
         while (left_ms := int((self._due - time.monotonic()) * 1000)) > 0:
             self._poll(left_ms)
@@ -226,6 +232,8 @@ class ProduceSession:
         self._wait_for_in_flight()
         if isinstance(error, ApiError) and KEY_IS_MISSING in str(error):
             why = f"line {self._first_keyless_line} has no key; {self._progress_before_error()}"
+            if self._has_refused_several and self.settings.transactional_id is None:
+                why += "; the whole batch of that line was refused, with any earlier lines in it"
             raise UsageError(KEY_IS_REQUIRED, why, self.key_hint) from None
         failed = self._failed
         size = 0
@@ -293,6 +301,7 @@ class ProduceSession:
                 self._last = event
             else:
                 self._has_partition |= event.partition >= 0
+                self._has_refused_several |= event.count > 1
                 refused = refused or event
         return refused
 
