@@ -66,6 +66,10 @@ class UsageError(KclusterError):
     value: str | None = None
     """The wrong value as the user typed it, if `hint` has a correct value in its place."""
 
+    suggests_start = False
+    """Whether `hint` starts the cluster. The command line replaces such a hint if the user has
+    probably meant another cluster."""
+
     def __init__(
         self, what: str, why: str = "", hint: str = "", exit_code: int | None = None
     ) -> None:
@@ -91,12 +95,18 @@ class UsageError(KclusterError):
         )
         error.exit_code = self.exit_code
         error.value = self.value
+        error.suggests_start = self.suggests_start and hint is None
         return error
 
     def about(self, value: str) -> Self:
         """Record the wrong value that the user typed, so that the command line can show the command
         with the hint in place of that value. Returns `self`."""
         self.value = value
+        return self
+
+    def suggesting_start(self) -> Self:
+        """Record that the hint starts the cluster. Returns `self`."""
+        self.suggests_start = True
         return self
 
     @staticmethod

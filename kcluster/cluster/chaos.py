@@ -111,7 +111,9 @@ class Chaos:
         self._command = options.command
         self._directory, _ = recorded_cluster(cluster)
         if lock_holder_pid(self._directory) is None:
-            raise NotRunning(f"cluster {cluster} is not running", "", f"kcluster up -c {cluster}")
+            raise NotRunning(
+                f"cluster {cluster} is not running", "", f"kcluster up -c {cluster}"
+            ).suggesting_start()
         self._counted = RunGoesOn(begun_ms=0, until_ms=-1)
         self._error: KclusterError | None = None
         self._worker = Worker[dict[str, Any]](

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from kcluster.config import unsupported
-from kcluster.config.definition import ConfigKey, index_by_name
+from kcluster.config.definition import ConfigKey, Refusal, index_by_name, set_by
 from kcluster.config.releases import LIKE_KAFKA
 from kcluster.config.topics import TOPIC_SETTINGS
 from kcluster.config.values import INT_MAX, LONG_MAX, ConfigType
@@ -53,13 +53,13 @@ _TOPIC_DEFAULTS: Final = tuple(
 )
 
 _IDENTITY: Final = (
-    ConfigKey("advertised.listeners", _LIST, None, refused="`kcluster up --advertise` sets it.",
+    ConfigKey("advertised.listeners", _LIST, None, refused=set_by("--advertise"),
          doc="The addresses that this broker gives to clients."),
-    ConfigKey("broker.id", _I, "-1", refused="`kcluster up --first-id` sets it.",
+    ConfigKey("broker.id", _I, "-1", refused=set_by("--first-id"),
          doc="The id of this broker."),
-    ConfigKey("broker.rack", _S, None, refused="`kcluster up --racks` sets it.",
+    ConfigKey("broker.rack", _S, None, refused=set_by("--racks"),
          doc="The rack of this broker."),
-    ConfigKey(LIKE_KAFKA, _S, None, is_listed=False, refused="`kcluster up --like-kafka` sets it.",
+    ConfigKey(LIKE_KAFKA, _S, None, is_listed=False, refused=set_by("--like-kafka"),
          doc="The release of Apache Kafka that the cluster imitates (kcluster only)."),
     ConfigKey("listener.security.protocol.map", _S,
          "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT",
@@ -67,14 +67,14 @@ _IDENTITY: Final = (
          no_effect="All listeners of a cluster have the same protocol: see `kcluster up --tls`.",
          doc="The security protocols of listeners."),
     ConfigKey("listeners", _LIST, "PLAINTEXT://:9092", is_dynamic=True,
-         refused="`kcluster up --port`, `--host` and `--listen` set it.",
+         refused=Refusal("`{}`, `{}` and `{}` set it.", ("--port", "--host", "--listen")),
          doc="The addresses at which this broker listens."),
-    ConfigKey("log.dirs", _LIST, None, refused="`kcluster up --dir` sets it.",
+    ConfigKey("log.dirs", _LIST, None, refused=set_by("--dir"),
          doc="The directory in which this broker keeps its logs."),
-    ConfigKey("node.id", _I, None, low=0, refused="`kcluster up --first-id` sets it.",
+    ConfigKey("node.id", _I, None, low=0, refused=set_by("--first-id"),
          doc="The id of this broker."),
     ConfigKey("process.roles", _LIST, None, choices=("broker", "controller"),
-         refused="kcluster starts the brokers and their coordinator itself.",
+         refused=Refusal("kcluster starts the brokers and their coordinator itself."),
          doc="Whether this process is a broker, a controller or both."),
 )  # fmt: skip
 """Settings that kcluster sets itself for each broker. Clients can read them."""

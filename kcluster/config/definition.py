@@ -2,10 +2,39 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import msgspec
 
 from kcluster.config.values import ConfigType, normalize_value, split_list
 from kcluster.errors import ApiError, ErrorCode
+
+SpellOption = Callable[[str, bool], str]
+"""Takes an option of `kcluster up`, and whether to name the command too. Returns what the user has
+to write."""
+
+
+def spell_for_up(option: str, with_command: bool) -> str:
+    return f"kcluster up {option}" if with_command else option
+
+
+class Refusal(msgspec.Struct, frozen=True):
+    """Why a setting is refused, and what to use instead."""
+
+    template: str
+    """The sentence, with `{}` for each of `options`."""
+    options: tuple[str, ...] = ()
+    """The options of `kcluster up` that take the place of the setting."""
+
+    def text(self, spell: SpellOption = spell_for_up) -> str:
+        """Return the sentence. Only its first option has the command."""
+        spelled = (spell(option, option == self.options[0]) for option in self.options)
+        return self.template.format(*spelled)
+
+
+def set_by(option: str) -> Refusal:
+    """Return the refusal of a setting whose value comes from this option of `kcluster up`."""
+    return Refusal("`{}` sets it.", (option,))
 
 
 class ConfigKey(msgspec.Struct, frozen=True):
@@ -36,8 +65,8 @@ class ConfigKey(msgspec.Struct, frozen=True):
     """Whether this is a LIST of replicas: PARTITION:BROKER for each, or * for all."""
     no_effect: str = ""
     """Why this setting is accepted but has no effect; empty if it has one."""
-    refused: str = ""
-    """Why this setting is refused, and what to use instead. Its default value is accepted."""
+    refused: Refusal | None = None
+    """Why this setting is refused; None if it is accepted. Its default value is accepted."""
     is_listed: bool = True
     """Whether DescribeConfigs returns the setting if it was never set. A setting that only kcluster
     has needs False, because the response is the same as Kafka's response."""

@@ -92,7 +92,9 @@ def _parse_dynamic_value(name: str, definition: ConfigKey, value: str) -> str:
         raise ApiError(ErrorCode.INVALID_REQUEST, error.message) from None
     reject_zero_retention(name, parsed)
     if definition.refused and parsed != (definition.default or ""):
-        raise ApiError(ErrorCode.INVALID_REQUEST, f"{name} cannot be set: {definition.refused}")
+        raise ApiError(
+            ErrorCode.INVALID_REQUEST, f"{name} cannot be set: {definition.refused.text()}"
+        )
     return parsed
 
 

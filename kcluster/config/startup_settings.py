@@ -13,6 +13,7 @@ from typing import Final
 import msgspec
 
 from kcluster.config.brokers import BROKER_SETTINGS, SYNONYMS
+from kcluster.config.definition import Refusal, SpellOption, set_by, spell_for_up
 from kcluster.config.dynamic_updates import (
     FOR_ALL_LISTENERS,
     reject_zero_retention,
@@ -47,11 +48,11 @@ _SET_ELSEWHERE: Final = ("listeners", "log.dir")
 """Settings that are refused even with Kafka's default, because kcluster uses another value."""
 
 _REMOVED: Final = {
-    "advertised.host.name": "`kcluster up --advertise` sets it.",
-    "advertised.port": "`kcluster up --advertise` sets it.",
-    "host.name": "`kcluster up --host` sets it.",
-    "port": "`kcluster up --port` sets it.",
-    "create.topics": "`kcluster up --topic NAME:PARTITIONS:REPLICAS` creates topics.",
+    "advertised.host.name": set_by("--advertise"),
+    "advertised.port": set_by("--advertise"),
+    "host.name": set_by("--host"),
+    "port": set_by("--port"),
+    "create.topics": Refusal("`{} NAME:PARTITIONS:REPLICAS` creates topics.", ("--topic",)),
 }
 """Settings of older versions and of container images that are refused, with what to use instead.
 Ignoring them would change what the cluster does."""
@@ -98,7 +99,9 @@ class StartupSettings(msgspec.Struct, frozen=True):
         ]
 
 
-def parse_settings(options: Mapping[str, str]) -> StartupSettings:
+def parse_settings(
+    options: Mapping[str, str], spell: SpellOption = spell_for_up
+) -> StartupSettings:
     """Sort the settings for a start into accepted ones, those without effect, and refused ones."""
     start = StartupSettings({}, {}, [])
     # An old name comes first, so that today's name replaces its value.
@@ -108,7 +111,7 @@ def parse_settings(options: Mapping[str, str]) -> StartupSettings:
         name = env_to_kafka_name(typed)
         for current_name in RENAMED.get(name, (name,)):
             try:
-                why = _add_setting(start, current_name, modernize_value(name, value))
+                why = _add_setting(start, current_name, modernize_value(name, value), spell)
             except ApiError as error:
                 why = error.message or error.code.name
             if why:
@@ -119,10 +122,12 @@ def parse_settings(options: Mapping[str, str]) -> StartupSettings:
     return start
 
 
-def validate_settings(options: Mapping[str, str], hint: str) -> StartupSettings:
+def validate_settings(
+    options: Mapping[str, str], hint: str, spell: SpellOption = spell_for_up
+) -> StartupSettings:
     """Validate the settings that a cluster is started with. Raises InvalidInput, which lists all
     refused settings. `hint` is an example of a setting that is accepted."""
-    start = parse_settings(options)
+    start = parse_settings(options, spell)
     if not start.refused:
         return start
     first = start.refused[0]
@@ -132,14 +137,14 @@ def validate_settings(options: Mapping[str, str], hint: str) -> StartupSettings:
     raise InvalidInput(f"{len(start.refused)} configs are not accepted", reasons, hint)
 
 
-def _add_setting(settings: StartupSettings, name: str, value: str) -> str:
+def _add_setting(settings: StartupSettings, name: str, value: str, spell: SpellOption) -> str:
     """Add a setting to `settings`. Returns why it is refused, or "" if it is accepted. Raises
     ApiError for a value that is not allowed."""
     if name in _REMOVED:
-        return _REMOVED[name]
+        return _REMOVED[name].text(spell)
     definition = BROKER_SETTINGS.get(name)
     if definition is None:
-        return _add_undefined_setting(settings, name)
+        return _add_undefined_setting(settings, name, spell)
     try:
         parsed = definition.parse(value)
     except ApiError:
@@ -150,7 +155,7 @@ def _add_setting(settings: StartupSettings, name: str, value: str) -> str:
         return ""
     is_default = parsed == (definition.default or "") and name not in _SET_ELSEWHERE
     if definition.refused and name not in BROKER_ID and not is_default:
-        return definition.refused
+        return definition.refused.text(spell)
     reject_zero_retention(name, parsed)
     if why := principal_setting_error(name, parsed):
         return why
@@ -160,7 +165,7 @@ def _add_setting(settings: StartupSettings, name: str, value: str) -> str:
     return ""
 
 
-def _add_undefined_setting(settings: StartupSettings, name: str) -> str:
+def _add_undefined_setting(settings: StartupSettings, name: str, spell: SpellOption) -> str:
     """Add a setting of one listener or of another Kafka release to `settings`.
 
     Returns why it is refused, or "" if it is accepted. An unknown setting is refused."""
@@ -168,7 +173,7 @@ def _add_undefined_setting(settings: StartupSettings, name: str) -> str:
     if definition is None:
         no_effect = why_without_effect(name)
     elif definition.refused:
-        return definition.refused
+        return definition.refused.text(spell)
     elif definition.name.startswith(_OF_SECURITY) and not definition.no_effect:
         return f"{FOR_ALL_LISTENERS} Set it as {definition.name}."
     else:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from kcluster.config.definition import ConfigKey, index_by_name
+from kcluster.config.definition import ConfigKey, Refusal, index_by_name
 from kcluster.config.values import LONG_MAX, ConfigType
 from kcluster.errors import ApiError, ErrorCode
 
@@ -288,7 +288,7 @@ TOPIC_SETTINGS: Final = index_by_name(
         REMOTE_STORAGE,
         _B,
         "false",
-        refused=NO_TIERS,
+        refused=Refusal(NO_TIERS),
         doc="Whether old segments move to remote storage.",
     ),
     ConfigKey(

@@ -16,23 +16,23 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from kcluster.config.definition import ConfigKey
+from kcluster.config.definition import ConfigKey, Refusal
 from kcluster.config.values import ConfigType
 
 ONLY_STICKY: Final = "Streams groups always have the assignor `sticky`, without warm-up tasks."
 
 _REFUSED: Final = {
-    "The data of a cluster is in one directory: use `kcluster up --dir`.": """
+    Refusal("The data of a cluster is in one directory: use `{}`.", ("--dir",)): """
         log.dir list /tmp/kafka-logs
         metadata.log.dir string null
         cordoned.log.dirs list '' dynamic
     """,
-    "kcluster starts the brokers and their coordinator itself.": """
+    Refusal("kcluster starts the brokers and their coordinator itself."): """
         controller.quorum.voters list ''
         controller.quorum.bootstrap.servers list ''
         controller.quorum.auto.join.enable boolean false
     """,
-    "`kcluster up --tls` makes the certificates of a cluster.": """
+    Refusal("`{}` makes the certificates of a cluster.", ("--tls",)): """
         ssl.engine.factory.class class null dynamic
         ssl.key.password password null dynamic
         ssl.keystore.certificate.chain password null dynamic
@@ -43,27 +43,27 @@ _REFUSED: Final = {
         ssl.truststore.location string null dynamic
         ssl.truststore.password password null dynamic
     """,
-    "kcluster has no delegation tokens.": """
+    Refusal("kcluster has no delegation tokens."): """
         delegation.token.secret.key password null
     """,
-    "`kcluster up --auth` sets the mechanisms, and `kcluster user` the users.": """
+    Refusal("`{}` sets the mechanisms, and `kcluster user` the users.", ("--auth",)): """
         sasl.enabled.mechanisms list GSSAPI dynamic
         sasl.jaas.config password null dynamic
     """,
-    "The brokers of kcluster talk to each other over ZeroMQ.": """
+    Refusal("The brokers of kcluster talk to each other over ZeroMQ."): """
         security.inter.broker.protocol string PLAINTEXT PLAINTEXT|SSL|SASL_PLAINTEXT|SASL_SSL
     """,
-    "`kcluster up --acls` switches ACLs on.": """
+    Refusal("`{}` switches ACLs on.", ("--acls",)): """
         authorizer.class.name string ''
     """,
-    "kcluster loads no Java classes.": """
+    Refusal("kcluster loads no Java classes."): """
         alter.config.policy.class.name class null
         client.quota.callback.class class null
         config.providers list '' dynamic
         create.topic.policy.class.name class null
         principal.builder.class class org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder dynamic
     """,  # noqa: E501 - one row a setting
-    "kcluster has no tiered storage.": """
+    Refusal("kcluster has no tiered storage."): """
         remote.log.storage.system.enable boolean false
     """,
 }
@@ -325,7 +325,7 @@ def refused_settings() -> Iterator[ConfigKey]:
             yield _parse_row(row, refused=reason)
 
 
-def _parse_row(row: str, *, no_effect: str = "", refused: str = "") -> ConfigKey:
+def _parse_row(row: str, *, no_effect: str = "", refused: Refusal | None = None) -> ConfigKey:
     name, kind, default, *rest = row.split()
     allowed = next((word for word in rest if word not in ("dynamic", "internal")), "")
     low, has_range, high = allowed.partition("..")

@@ -59,7 +59,6 @@ class WarningKind:
     REPLICA_SET_ASIDE: Final = "replica set aside"
     RECORDS_REFUSED: Final = "records refused"
     """A follower has refused damaged records from its leader."""
-    # The text of this warning begins with the partition and a colon, which the supervisor reads.
     COMMITTED_TRUNCATED: Final = "committed records truncated"
     """A follower has lost committed records that its leader lacked, after an unclean or lossy
     election. An earlier warning that it has kept them no longer holds."""
@@ -357,12 +356,19 @@ class BrokerStalled(Trace, frozen=True):
         return f"waited {duration} for its disk" if self.is_disk else f"did not run for {duration}"
 
 
-class Warned(Trace, frozen=True):
+class Warned(Trace, frozen=True, repr_omit_defaults=True):
     """A warning for the user that has no trace class of its own."""
 
     text: str
     kind: str = ""
     """One of `WarningKind`; empty when no code has to recognise the warning."""
+    of_topic: str = ""
+    """With `of_partition`, the partition of a damaged log, or of committed records that were kept
+    or truncated. Empty for other warnings."""
+    of_partition: int = -1
+    first_offset: int = -1
+    """With `last_offset`, the offsets of these committed records; otherwise -1."""
+    last_offset: int = -1
 
 
 # --- groups -------------------------------------------------------------------------------

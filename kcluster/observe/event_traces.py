@@ -12,7 +12,8 @@ from typing import Final, TypeVar, get_args
 
 import msgspec
 
-from kcluster.core.traces import AnyTrace, Trace
+from kcluster.basics.partitions import parse_partition_name
+from kcluster.core.traces import AnyTrace, Trace, WarningKind
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.faults import FaultKind
 
@@ -125,8 +126,8 @@ def convert_event(event: ClusterEvent, kind: type[T]) -> T:
     return msgspec.convert(_derive_missing_fields(event) | event.fields | place, kind)
 
 
-def _derive_missing_fields(event: ClusterEvent) -> dict[str, bool]:
-    """Return the boolean fields that older releases did not store, derived from the text fields of
+def _derive_missing_fields(event: ClusterEvent) -> dict[str, str | int | bool]:
+    """Return the fields that older releases did not store, derived from the text fields of
     the event. Old journals do not change, so matching their wording is safe. A field that the event
     does have takes precedence."""
     match event.event, event.fields:
@@ -134,4 +135,7 @@ def _derive_missing_fields(event: ClusterEvent) -> dict[str, bool]:
             return {"is_commanded": how.endswith(" by command")}
         case "FaultSet", {"effect": str(effect)}:
             return {"is_slow_disk": "delays " in effect}
+        case "Warned", {"kind": WarningKind.LOG_DAMAGED | WarningKind.COMMITTED_TRUNCATED}:
+            if tp := parse_partition_name(event.text.partition(" ")[0].removesuffix(":")):
+                return {"of_topic": tp.topic, "of_partition": tp.partition}
     return {}

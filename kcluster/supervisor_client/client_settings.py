@@ -235,12 +235,11 @@ def client_settings(
     if user is not None and not settings.certificate:
         what = f"cluster {cluster.name} has neither a password nor a certificate for user {user}"
         why = "its clients do not authenticate"
-        hint = f"kcluster up -c {cluster.name} --auth scram"
         if security.mechanisms:
             why = "its clients authenticate with tokens, which kcluster does not make"
         elif security.has_tls:
-            hint = f"kcluster cert client {shlex.quote(user)} -c {cluster.name}"
-        raise NotFound(what, why, hint)
+            raise NotFound(what, why, f"kcluster cert client {shlex.quote(user)} -c {cluster.name}")
+        raise NotFound(what, why, f"kcluster up -c {cluster.name} --auth scram").suggesting_start()
     return replace(settings, mechanism=TOKENS) if security.mechanisms else settings
 
 

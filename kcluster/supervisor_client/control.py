@@ -279,7 +279,9 @@ class ControlClient(ZmqClient):
     def _check_running(self) -> None:
         if self._holder is not None and self._holder() is None:
             what = f"cluster {self.name} is not running"
-            raise SupervisorExited(what, "its supervisor has exited", f"kcluster up -c {self.name}")
+            raise SupervisorExited(
+                what, "its supervisor has exited", f"kcluster up -c {self.name}"
+            ).suggesting_start()
 
     def _command_timeout_error(self, timeout_ms: int) -> ControlTimeout:
         what = f"the supervisor of cluster {self.name} has not finished in {timeout_ms} ms"

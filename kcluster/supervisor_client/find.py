@@ -61,10 +61,12 @@ def recorded_cluster(name: str) -> tuple[Path, ClusterFile]:
     if (renamed := find_renamed_cluster(name)) is not None:
         what = f"the directory of cluster {name} is called {renamed} now"
         why = "the name of a cluster is that of its directory"
-        raise NotRunning(what, why, f"kcluster up -c {renamed}")
+        raise NotRunning(what, why, f"kcluster up -c {renamed}").suggesting_start()
     names = ", ".join(other for other, _ in list_clusters())
     why = f"clusters on this machine: {names}" if names else "none has been started here"
-    raise NotRunning(f"there is no cluster {name}", why, f"kcluster up -c {name}")
+    raise NotRunning(
+        f"there is no cluster {name}", why, f"kcluster up -c {name}"
+    ).suggesting_start()
 
 
 def running_cluster(name: str) -> ClusterFile:
@@ -74,7 +76,9 @@ def running_cluster(name: str) -> ClusterFile:
     directory, cluster = recorded_cluster(name)
     if lock_holder_pid(directory) is None or not cluster.control_endpoint:
         why = f"its data is in {directory}"
-        raise NotRunning(f"cluster {name} is not running", why, f"kcluster up -c {name}")
+        raise NotRunning(
+            f"cluster {name} is not running", why, f"kcluster up -c {name}"
+        ).suggesting_start()
     return cluster
 
 

@@ -20,8 +20,6 @@ from typing import TYPE_CHECKING, Final, Literal
 
 import msgspec
 
-from kcluster.errors import UsageError
-
 if TYPE_CHECKING:
     from kcluster.config.startup_settings import StartupSettings
 
@@ -127,13 +125,13 @@ def check_start_configs(given: Mapping[str, str]) -> StartupSettings:
     manual and Kafka's tools show them, too. The error quotes the options that the user can set."""
     from kcluster.config.startup_settings import validate_settings  # noqa: PLC0415 - most starts have no configs
 
-    try:
-        return validate_settings(given, CONFIG_EXAMPLE.text)
-    except UsageError as error:
-        why = error.why
-        for name, words in OPTIONS.items():
-            whole = OptionSpelling(f"kcluster up {words.up}", f"kcluster run {words.run}", name)
-            if words.text:
-                why = why.replace(f"`{whole.up}", f"`{whole.text}")
-            why = why.replace(f"`{words.up}`", f"`{option_name(name)}`")
-        raise error.reworded(why=why) from None
+    return validate_settings(given, CONFIG_EXAMPLE.text, _spell_option)
+
+
+def _spell_option(option: str, with_command: bool) -> str:
+    """Return an option of `kcluster up` as the user has to write it."""
+    [name] = (name for name, words in OPTIONS.items() if words.up == option)
+    front_end = _front_end.get()
+    if with_command and OPTIONS[name].text and front_end != "python":
+        return f"kcluster {front_end} {OPTIONS[name].text}"
+    return option_name(name)

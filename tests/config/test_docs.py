@@ -1,4 +1,4 @@
-"""The tables of docs/reference/settings.md agree with the code. KCLUSTER_REWRITE=1 updates them."""
+"""The tables of docs/reference/settings.md agree with the code. `make rewrite` updates them."""
 
 from __future__ import annotations
 
@@ -36,7 +36,8 @@ def reasons(definitions: dict[str, ConfigKey], field: str) -> dict[str, list[str
     for definition in sorted(definitions.values(), key=lambda definition: definition.name):
         why = getattr(definition, field)
         if why and definition.is_listed:
-            names_by_reason.setdefault(why, []).append(f"`{definition.name}`")
+            text = why if isinstance(why, str) else why.text()
+            names_by_reason.setdefault(text, []).append(f"`{definition.name}`")
     return names_by_reason
 
 

@@ -57,3 +57,17 @@ def test_the_text_of_an_event_counts_only_if_its_release_did_not_write_the_field
     assert getattr(trace_of(earlier), flag) is value
     newer = replace(earlier, fields={**earlier.fields, flag: not value})
     assert getattr(trace_of(newer), flag) is not value
+
+
+@pytest.mark.parametrize(
+    ("text", "kind"),
+    [
+        ("a-b-12 is damaged, so only its valid part is kept: bad CRC", t.WarningKind.LOG_DAMAGED),
+        ("a-b-12: lost the committed records from offset 6", t.WarningKind.COMMITTED_TRUNCATED),
+    ],
+)
+def test_a_warning_of_an_earlier_release_gets_its_partition_from_its_text(text, kind) -> None:
+    earlier = replace(stored(t.Warned(text)), fields={"text": text, "kind": kind})
+    assert trace_of(earlier) == t.Warned(text, kind, of_topic="a-b", of_partition=12)
+    newer = t.Warned(text, kind, of_topic="orders", of_partition=0)
+    assert trace_of(stored(newer)) == newer

@@ -63,6 +63,6 @@ def test_a_reply_is_sent_after_its_bytes_are_written_and_durable(
         assert harness.read(clients[n % 3], len(frame)) == frame
     assert harness.world.size(PATH) == 9 * 50_002
     lines = (tmp_path / "log").read_text().splitlines()
-    assert lines[-1].endswith(f"Warned(text='durable to {9 * 50_002}', kind='')")
+    assert lines[-1].endswith(f"Warned(text='durable to {9 * 50_002}')")
     harness.world.close()
     harness.world.log.close()

@@ -167,5 +167,7 @@ def _certificate_dir(name: str, cluster_file: ClusterFile) -> Path:
 
     if not cluster_file.security.has_tls:
         why = "its Kafka port uses plaintext, so it has no certificates"
-        raise UsageError(f"cluster {name} does not use TLS", why, f"kcluster up -c {name} --tls")
+        raise UsageError(
+            f"cluster {name} does not use TLS", why, f"kcluster up -c {name} --tls"
+        ).suggesting_start()
     return security_dir(cluster_directory(name))

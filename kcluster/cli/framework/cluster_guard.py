@@ -37,7 +37,7 @@ def guard_cluster(command: str, context: Any) -> Iterator[None]:
     try:
         yield
     except UsageError as error:
-        if command != "up" and "kcluster up" in error.hint:
+        if command != "up" and error.suggests_start:
             error.hint = _hint_instead_of_start(command, context) or error.hint
         raise
 

@@ -166,7 +166,7 @@ def required_registry(cluster: str, bootstrap: str | None, url: str | None) -> R
     if is_local_target(bootstrap):
         why = "it was started without --schema-registry; for another registry, use --registry URL"
         hint = "kcluster down && kcluster up --schema-registry"
-        raise UsageError(f"cluster {cluster} has no schema registry", why, hint)
+        raise UsageError(f"cluster {cluster} has no schema registry", why, hint).suggesting_start()
     why = "brokers do not know the address of a registry"
     raise InvalidInput("no schema registry is named", why, "--registry URL")
 

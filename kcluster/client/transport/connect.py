@@ -141,7 +141,7 @@ def connection_error(transport: TcpTransport) -> UsageError:
         return transport.failure
     reasons = dict.fromkeys(transport.why_lost(broker_id) for broker_id in transport.brokers())
     what = f"cannot connect to {transport.bootstrap}"
-    return NotRunning(what, "; ".join(reasons), "kcluster ls, or kcluster up")
+    return NotRunning(what, "; ".join(reasons), "kcluster ls, or kcluster up").suggesting_start()
 
 
 def parse_bootstrap(text: str) -> list[tuple[str, int]]:

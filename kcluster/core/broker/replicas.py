@@ -64,10 +64,10 @@ class LocalReplicas(msgspec.Struct, eq=False):
     _by_directory: dict[str, Replica] = {}
     damaged: set[TopicPartition] = set()
     """Logs that were found damaged at this start, and may lack committed records (INV-11)."""
-    notices: list[str] = []
-    """A message for each problem that was found on disk since the start."""
-    losses: list[str] = []
-    """A message for each truncation of committed records since the start, in existing logs."""
+    notices: list[traces.Warned] = []
+    """A warning for each problem that was found on disk since the start."""
+    losses: list[traces.Warned] = []
+    """A warning for each truncation of committed records since the start, in existing logs."""
     _sync_tokens: Iterator[int] = msgspec.field(default_factory=lambda: count(1))
     """Shared by all logs, because the sync of a deleted log may end when a new log has the same
     path."""
@@ -149,7 +149,7 @@ class LocalReplicas(msgspec.Struct, eq=False):
             # Keep the valid part of the log; the rest is fetched from the leader. Until then this
             # replica is treated like one that has lost data in a power failure (C3).
             text = f"{tp} is damaged, so only its valid part is kept: {cause}"
-            self.report_disk_problem(turn, text, traces.WarningKind.LOG_DAMAGED)
+            self._report_damage(turn, tp, text)
             self.damaged.add(tp)
             log = new_log()
             try:
@@ -163,35 +163,43 @@ class LocalReplicas(msgspec.Struct, eq=False):
             self.damaged.add(tp)
         if log.needs_copy and log.repairs:
             text = f"{tp} is damaged, so it is copied again if another replica can lead"
-            self.report_disk_problem(turn, text, traces.WarningKind.LOG_DAMAGED)
+            self._report_damage(turn, tp, text)
         replica = Replica(tp, topic_id, log)
         replica.offline = offline
         self._add(replica, directory)
 
     def report_disk_problem(self, turn: Turn, text: str, kind: str) -> None:
         """Add a warning of one `WarningKind` to the broker's log file and to its status."""
-        turn.trace(traces.Warned(text, kind))
+        self._add_notice(turn, traces.Warned(text, kind))
+
+    def _report_damage(self, turn: Turn, tp: TopicPartition, text: str) -> None:
+        kind = traces.WarningKind.LOG_DAMAGED
+        warning = traces.Warned(text, kind, of_topic=tp.topic, of_partition=tp.partition)
+        self._add_notice(turn, warning)
+
+    def _add_notice(self, turn: Turn, warning: traces.Warned) -> None:
+        turn.trace(warning)
         if len(self.notices) < NOTICES:
-            self.notices.append(text)
+            self.notices.append(warning)
 
-    def report_kept_records(self, turn: Turn, replica: Replica, text: str) -> None:
+    def report_kept_records(self, turn: Turn, replica: Replica, warning: traces.Warned) -> None:
         """Say once that a replica has kept committed records which its leader lacks."""
-        if text != replica.kept_notice:
+        if warning != replica.kept_notice:
             self._withdraw_kept_notice(replica)
-            replica.kept_notice = text
-            self.report_disk_problem(turn, text, traces.WarningKind.COMMITTED_KEPT)
+            replica.kept_notice = warning
+            self._add_notice(turn, warning)
 
-    def report_lost_records(self, turn: Turn, replica: Replica, text: str) -> None:
+    def report_lost_records(self, turn: Turn, replica: Replica, warning: traces.Warned) -> None:
         """Say that a replica truncates committed records, and no longer that it has kept them."""
         self._withdraw_kept_notice(replica)
-        turn.trace(traces.Warned(text, traces.WarningKind.COMMITTED_TRUNCATED))
+        turn.trace(warning)
         if len(self.losses) < NOTICES:
-            self.losses.append(text)
+            self.losses.append(warning)
 
     def _withdraw_kept_notice(self, replica: Replica) -> None:
         if replica.kept_notice in self.notices:
             self.notices.remove(replica.kept_notice)
-        replica.kept_notice = ""
+        replica.kept_notice = None
 
     def rebuild_stale_indexes(self, turn: Turn) -> None:
         """Write corrected versions of indexes that were found to contradict their logs."""
@@ -406,7 +414,9 @@ class LocalReplicas(msgspec.Struct, eq=False):
         """Remove a replica. `purge_removed_dirs` deletes its files later."""
         self._remove(replica)
         self._leaving[replica.log.directory] = ""
-        self.losses = [text for text in self.losses if not text.startswith(f"{replica.tp}:")]
+        self.losses = [
+            loss for loss in self.losses if (loss.of_topic, loss.of_partition) != replica.tp
+        ]
 
     def purge_removed_dirs(self, turn: Turn, max_operations: int) -> int:
         """Rename the directories of removed replicas, and then delete them, with at most

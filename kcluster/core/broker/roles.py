@@ -17,6 +17,7 @@ metadata is applied (`BrokerState.applied_offset`).
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
@@ -303,10 +304,19 @@ class ReplicaRoles(msgspec.Struct, eq=False, kw_only=True):
             f"the committed records from offset {first_offset} to {last_offset}, which leader "
             f"{leader_id} lacked"
         )
+        warned = partial(
+            traces.Warned,
+            of_topic=replica.tp.topic,
+            of_partition=replica.tp.partition,
+            first_offset=first_offset,
+            last_offset=last_offset,
+        )
         if replica.is_loss_announced:
-            self._replica_set.report_lost_records(turn, replica, f"{replica.tp}: lost {records}")
+            lost = warned(f"{replica.tp}: lost {records}", traces.WarningKind.COMMITTED_TRUNCATED)
+            self._replica_set.report_lost_records(turn, replica, lost)
         else:
-            self._replica_set.report_kept_records(turn, replica, f"{replica.tp}: kept {records}")
+            kept = warned(f"{replica.tp}: kept {records}", traces.WarningKind.COMMITTED_KEPT)
+            self._replica_set.report_kept_records(turn, replica, kept)
 
     # --- the ISR --------------------------------------------------------------------------
 

@@ -220,14 +220,14 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
         transaction_report: monitoring.TransactionReport | None,
     ) -> monitoring.Replicas:
         state = self._state
-        notices = self._replica_set.notices
+        notices = [notice.text for notice in self._replica_set.notices]
         return monitoring.Replicas(
             request=request,
             broker_id=state.broker_id,
             broker_epoch=state.broker_epoch,
             replicas=replicas,
             notices=notices,
-            losses=self._replica_set.losses,
+            losses=[loss.text for loss in self._replica_set.losses],
             gone=list(removed_partitions),
             number=number,
             counters=counters,

@@ -70,9 +70,9 @@ class Replica(msgspec.Struct, eq=False):
     """The reason why the replica is offline; empty when it is not."""
     is_dirty: bool = False
     """Whether `BrokerCore.after_writes` has to process this replica at the end of the turn."""
-    kept_notice: str = ""
+    kept_notice: traces.Warned | None = None
     """The notice in the broker's status which says that this replica has kept committed records;
-    empty when there is none."""
+    None when there is none."""
 
     def __repr__(self) -> str:
         return f"Replica({self.tp})"

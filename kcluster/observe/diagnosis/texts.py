@@ -17,7 +17,6 @@ from kcluster.observe.diagnosis.availability import (
 from kcluster.observe.diagnosis.problems import (
     Problem,
     diagnose,
-    in_released_words,
     steps_for_processes,
     way_back,
 )
@@ -33,8 +32,11 @@ ABORT_WARNING = (
 
 def describe_problem(problem: Problem) -> str:
     """Return what is wrong, and what it waits for."""
-    waiting = f", waiting for {problem.waits_for}" if problem.waits_for else ""
-    return printable(problem.text + waiting)
+    return printable(problem.text + _describe_wait(problem))
+
+
+def _describe_wait(problem: Problem) -> str:
+    return f", waiting for {problem.waits_for}" if problem.waits_for else ""
 
 
 def describe_step(step: Step) -> str:
@@ -100,7 +102,7 @@ def format_way_back_of(id: int, snapshot: ClusterSnapshot) -> str:
 def explain_problems(snapshot: ClusterSnapshot) -> tuple[str, str]:
     """Return the reason and the hint for an error, such as a timeout, in this cluster."""
     problems = diagnose(snapshot)
-    texts = [in_released_words(describe_problem(problem)) for problem in problems]
+    texts = [printable(problem.text_for_programs + _describe_wait(problem)) for problem in problems]
     why = "; ".join(texts) or "the cluster reports no problem"
     options = f" -c {snapshot.name}" if snapshot.external is None else ""
     return why, format_steps(way_back(problems), options) or f"kcluster status{options}"

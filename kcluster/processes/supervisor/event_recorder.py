@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Callable, Sequence
 
-from kcluster.basics.partitions import NO_LEADER, parse_partition_name
+from kcluster.basics.partitions import NO_LEADER
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
 from kcluster.basics.wording import format_duration, pluralize, printable
 from kcluster.core import traces as t
@@ -163,10 +163,9 @@ class EventRecorder:
         match trace:
             case t.Elected(topic, partition, source="unclean" | "lossy"):
                 self.possible_losses.setdefault(topic, {})[partition] = wall_ms
-            case t.Warned(text, t.WarningKind.COMMITTED_TRUNCATED):
+            case t.Warned(_, t.WarningKind.COMMITTED_TRUNCATED, topic, partition):
                 # The election may have taken place before this supervisor started.
-                if tp := parse_partition_name(text.partition(":")[0]):
-                    self.possible_losses.setdefault(tp.topic, {})[tp.partition] = wall_ms
+                self.possible_losses.setdefault(topic, {})[partition] = wall_ms
             case t.TopicCreated(topic) | t.TopicDeleted(topic):
                 self.possible_losses.pop(topic, None)
 

@@ -1,15 +1,13 @@
 """Checks what brokers say about committed records, in a run in which some may be lost (INV-23).
 
 The other checks forbid any loss. These compare each claim that records were kept or lost with the
-log that the partition has in the end. They read the offsets from the texts that users get.
+log that the partition has in the end.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Final
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.core.traces import Trace, Warned, WarningKind
@@ -20,8 +18,6 @@ from kcluster.sim.cluster import SimCluster
 from kcluster.sim.process import SimProcess
 from kcluster.sim.state_checks.final_checks import read_all_records
 
-OFFSETS: Final = re.compile(r"from offset (\d+) to (\d+)")
-
 Records = frozenset[tuple[int, bytes | None]]
 """(offset, value) of some records. Values are unique, so a pair names one record."""
 
@@ -29,9 +25,9 @@ Records = frozenset[tuple[int, bytes | None]]
 @dataclass(frozen=True, slots=True)
 class _Claim:
     broker: int
-    text: str
+    warning: Warned
     records: Records
-    """The records that the broker had at the offsets of `text`."""
+    """The records that the broker had at the offsets of `warning`."""
 
 
 class LossReportChecker:
@@ -55,19 +51,19 @@ class LossReportChecker:
 
     def _on_trace(self, process: SimProcess, trace: Trace) -> None:
         match trace:
-            case Warned(text, WarningKind.COMMITTED_KEPT):
-                self.kept.append(self._read_claim(process.id, text))
-            case Warned(text, WarningKind.COMMITTED_TRUNCATED):
-                self.lost.append(self._read_claim(process.id, text))
+            case Warned(kind=WarningKind.COMMITTED_KEPT):
+                self.kept.append(self._read_claim(process.id, trace))
+            case Warned(kind=WarningKind.COMMITTED_TRUNCATED):
+                self.lost.append(self._read_claim(process.id, trace))
 
-    def _read_claim(self, broker: int, text: str) -> _Claim:
-        match = OFFSETS.search(text)
-        assert match is not None, f"a claim names its offsets: {text}"
-        offsets = range(int(match[1]), int(match[2]) + 1)
+    def _read_claim(self, broker: int, warning: Warned) -> _Claim:
+        offsets = range(warning.first_offset, warning.last_offset + 1)
         log = self._logs[broker]
         records = frozenset((offset, value) for offset, value in log if offset in offsets)
-        require(len(records) == len(offsets), "INV-23", "a broker reports its own records", text)
-        return _Claim(broker, text, records)
+        require(
+            len(records) == len(offsets), "INV-23", "a broker reports its own records", warning.text
+        )
+        return _Claim(broker, warning, records)
 
     def check(self, sends: Iterable[SentRecord], *, allows_unclean: bool) -> None:
         """Check the claims. All replicas must be in sync, and must have known which of their
@@ -77,19 +73,20 @@ class LossReportChecker:
         [log] = logs
         for claim in self.kept:
             status = self._cluster.processes[claim.broker].broker.replica_set.notices
-            is_withdrawn = allows_unclean and claim.text not in status
+            is_withdrawn = allows_unclean and claim.warning not in status
             require(
                 claim.records <= log or is_withdrawn,
                 "INV-23",
                 "records that are reported as kept stay in the log",
-                f"broker {claim.broker}: {claim.text}; gone are {sorted(claim.records - log)}",
+                f"broker {claim.broker}: {claim.warning.text}; "
+                f"gone are {sorted(claim.records - log)}",
             )
         for claim in self.lost:
             require(
                 claim.records.isdisjoint(log),
                 "INV-23",
                 "records that are reported as lost are gone",
-                f"broker {claim.broker}: {claim.text}",
+                f"broker {claim.broker}: {claim.warning.text}",
             )
         acknowledged = {(sent.offset, sent.value) for sent in sends if sent.outcome == OK}
         unreported = acknowledged.difference(log, *(claim.records for claim in self.lost))

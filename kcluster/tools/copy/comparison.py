@@ -18,7 +18,7 @@ from kcluster.client_core.partition_apis import LIST, LIST_COMMITTED
 from kcluster.client_core.partition_requests import LATEST
 from kcluster.tools.copy.partition import PartitionCopy
 from kcluster.tools.copy.reading import CommittedBatch, RangeReader, record_hash
-from kcluster.tools.copy.resuming import DELETE_IT
+from kcluster.tools.copy.task import TargetMismatch
 from kcluster.wire.records.batches import HEADER_BYTES, Record
 
 KEYS_MAX: Final = 500_000
@@ -184,11 +184,10 @@ class PartitionComparison:
             for record in part:
                 keys.pop(hash(record.key), None)
         if len(keys) > most:
-            raise OperationError(
+            raise TargetMismatch(
                 f"the target has {pluralize(len(keys), 'key')} that the source has deleted, the"
                 f" first at offset {min(keys.values())}; compaction has removed the tombstones"
-                " before they were copied",
-                DELETE_IT,
+                " before they were copied"
             )
 
 
@@ -220,4 +219,4 @@ def _skip_removed_record(source: _RecordCursor, target: _RecordCursor) -> bool:
             f" and offset {target_record.offset} of the target"
         )
         text = f"{offsets_text} differ in their {_differing_field(source_record, target_record)}"
-    raise OperationError(text, DELETE_IT)
+    raise TargetMismatch(text)

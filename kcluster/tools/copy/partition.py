@@ -30,8 +30,8 @@ from kcluster.tools.copy.checkpoints import (
     fingerprint,
 )
 from kcluster.tools.copy.reading import RangeReader, RecordFilter, has_committed_records
-from kcluster.tools.copy.resuming import DELETE_IT, foreign_write_error
-from kcluster.tools.copy.task import PartitionProblem, TopicCopyTask
+from kcluster.tools.copy.resuming import foreign_write_error
+from kcluster.tools.copy.task import PartitionProblem, TargetMismatch, TopicCopyTask
 
 AGAIN: Final = "the same command resumes where this one stopped"
 
@@ -55,15 +55,15 @@ def _other_copy_error(
     saved: CopyFingerprint | None, own_fingerprint: CopyFingerprint
 ) -> OperationError:
     """The error for a target that has records, but no checkpoints of this copy."""
-    hint = f"if they are not needed, {DELETE_IT}"
+    advice = "if they are not needed, "
     if saved is None or saved.target != own_fingerprint.target:
         what = f"records, and the group {GROUP} knows of no copy that wrote them"
     elif saved.source != own_fingerprint.source:
         what = "records of another source, or of a topic that was deleted there and created again"
     else:
         what = "records of a copy with another selection or other masks"
-        hint = f"give the same options as then, or {DELETE_IT}"
-    return OperationError(f"the target has {what}", hint)
+        advice = "give the same options as then, or "
+    return TargetMismatch(f"the target has {what}", advice)
 
 
 class PartitionCopy:
@@ -141,7 +141,7 @@ class PartitionCopy:
         try:
             yield from operation
         except OperationError as stopped:
-            self.stopped = self.stopped or PartitionProblem(self.tp, stopped.text, stopped.hint)
+            self.stopped = self.stopped or PartitionProblem.from_error(self.tp, stopped)
 
     def source_reader(self, start: int, end: int) -> RangeReader:
         assert self.checkpoints is not None
@@ -214,7 +214,7 @@ class PartitionCopy:
             yield from self.target.check_topic_not_deleted(self.tp.topic)
             acknowledged = checkpoints.next_target_offset
             lost = f"it ends at offset {self._target_end}, and has acknowledged {acknowledged}"
-            raise OperationError(f"the target has lost copied records: {lost}", DELETE_IT)
+            raise TargetMismatch(f"the target has lost copied records: {lost}")
 
     # --- copying
 
@@ -282,7 +282,7 @@ class PartitionCopy:
                 yield from self.source.check_topic_not_deleted(self.tp.topic)
                 copied_end = checkpoints.next_source_offset
                 lost = f"it ends at offset {end}, and was copied up to {copied_end}"
-                raise OperationError(f"the source has lost records: {lost}", DELETE_IT)
+                raise TargetMismatch(f"the source has lost records: {lost}")
         self.is_certain = True
 
     def _copy_next_chunk(self, checkpoints: OffsetCheckpoints) -> Operation[None]:

@@ -225,7 +225,7 @@ class RecordCopier:
                 done_count = sum(check.done for check in comparisons.values())
                 on_progress(CopyProgress(0, 0, done_count, total))
         return [
-            PartitionProblem(tp, running.error.text, running.error.hint)
+            PartitionProblem.from_error(tp, running.error)
             for tp, running in started.items()
             if isinstance(running.error, OperationError)
         ]
@@ -291,7 +291,7 @@ class RecordCopier:
             yield from choose_start_offsets(new, self._copies[TopicPartition(task.name, 0)])
         except OperationError as stopped:
             for copy in new:
-                copy.stopped = copy.stopped or PartitionProblem(copy.tp, stopped.text, stopped.hint)
+                copy.stopped = copy.stopped or PartitionProblem.from_error(copy.tp, stopped)
         for copy in new:
             if not copy.stopped:
                 self._runs.append((yield StartOperation(copy.run(follows=self._follows))))

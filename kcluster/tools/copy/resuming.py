@@ -12,13 +12,12 @@ from collections import Counter
 from kcluster.client_core.admin import Operation, OperationError
 from kcluster.tools.copy.checkpoints import OffsetCheckpoints
 from kcluster.tools.copy.reading import RangeReader, record_hash
-
-DELETE_IT = "delete the topic in the target, and copy it again"
+from kcluster.tools.copy.task import TargetMismatch
 
 
 def foreign_write_error(offset: int) -> OperationError:
     what = f"another program has written to the target, at offset {offset}"
-    return OperationError(what, f"if these records are not needed, {DELETE_IT}")
+    return TargetMismatch(what, "if these records are not needed, ")
 
 
 def hashes_after_checkpoint(
@@ -57,7 +56,7 @@ def advance_to_resume_offset(
     if unsaved.total() > source.absent or position - checkpoints.next_source_offset < count:
         first = checkpoints.next_target_offset
         what = f"the target's records from offset {first} on are not those of the source"
-        raise OperationError(what, DELETE_IT)
+        raise TargetMismatch(what)
     if unsaved.total() == kept:
         checkpoints.overtaken += max(source.trimmed - count, 0)
     checkpoints.advance(position, target.end)

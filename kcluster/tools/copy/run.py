@@ -38,7 +38,6 @@ from kcluster.tools.copy.open_transactions import describe_open_transactions
 from kcluster.tools.copy.records import RecordCopier
 from kcluster.tools.copy.report import CopyPlan, CopyProblem, CopyReport, CopyResult, CopyWatcher
 from kcluster.tools.copy.request import CopyEndpoint, CopyRequest
-from kcluster.tools.copy.resuming import DELETE_IT
 from kcluster.tools.copy.schema_follower import SchemaFollower
 from kcluster.tools.copy.schemas import SchemaCopy
 from kcluster.tools.copy.task import PartitionProblem, TopicCopyTask
@@ -504,7 +503,7 @@ class ClusterCopy:
     def _to_problem(self, problem: PartitionProblem) -> CopyProblem:
         hint = problem.hint
         command = self._to.command_hint(f"topic delete {problem.tp.topic}")
-        if command and hint.endswith(DELETE_IT):
+        if command and problem.suggests_deletion:
             hint = f"{hint}: {command}"
         return CopyProblem(str(problem.tp), problem.text, hint)
 

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from kcluster.basics.partitions import TopicPartition
+from kcluster.client_core.admin import OperationError
 from kcluster.wire.records.batches import Record
 
 
@@ -45,6 +46,14 @@ class CopyProgress:
     """These two fields count offsets of the source, including the offsets of earlier runs."""
 
 
+class TargetMismatch(OperationError):
+    """The topic in the target cannot become a copy unless it is deleted. `advice` begins the hint,
+    which ends with that deletion."""
+
+    def __init__(self, text: str, advice: str = "") -> None:
+        super().__init__(text, f"{advice}delete the topic in the target, and copy it again")
+
+
 @dataclass(frozen=True, slots=True)
 class PartitionProblem:
     """A difference between both sides, or a reason why a partition was not copied to its end."""
@@ -52,3 +61,10 @@ class PartitionProblem:
     tp: TopicPartition
     text: str
     hint: str = ""
+    suggests_deletion: bool = False
+    """Whether the hint says to delete the topic in the target."""
+
+    @staticmethod
+    def from_error(tp: TopicPartition, error: OperationError) -> PartitionProblem:
+        is_mismatch = isinstance(error, TargetMismatch)
+        return PartitionProblem(tp, error.text, error.hint, suggests_deletion=is_mismatch)

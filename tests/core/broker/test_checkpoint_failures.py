@@ -155,7 +155,7 @@ def test_a_bad_checkpoint_is_told_unless_a_power_failure_explains_it(
     stage.wait(POINTS_MS)
     stage[1].disk.files[path].data[:] = content
     stage.restart(1, restart)
-    named = [notice.split()[0] for notice in stage[1].core.replica_set.notices]
+    named = [notice.text.split()[0] for notice in stage[1].core.replica_set.notices]
     assert named == ([path] if is_told else [])
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import msgspec
 import pytest
 
@@ -278,9 +280,9 @@ def test_a_follower_keeps_committed_records_and_reports_the_leader_that_lacks_th
     first, *repeated = stage[2].heard(bus.RecordsMissing)
     assert (first.broker_id, first.log_end_offset, first.committed_end) == (1, 6, 10)
     assert repeated
-    assert stage[2].core.replica_set.notices == [
-        "orders-0: kept the committed records from offset 6 to 9, which leader 1 lacked"
-    ]
+    [kept] = stage[2].core.replica_set.notices
+    assert kept.kind == traces.WarningKind.COMMITTED_KEPT
+    assert (kept.first_offset, kept.last_offset) == (6, 9)
 
 
 def test_a_follower_that_needs_a_copy_does_not_insist_on_its_committed_records() -> None:
@@ -319,12 +321,14 @@ def test_a_follower_that_loses_records_which_it_had_kept_says_only_that_they_are
         stage.change(leader=1, isr=[1], recovering=is_unclean)
         stage.deliver()
     records = "the committed records from offset 6 to 9, which leader 1 lacked"
-    assert stage[2].traced(traces.Warned) == [
-        traces.Warned(f"orders-0: kept {records}", traces.WarningKind.COMMITTED_KEPT),
-        traces.Warned(f"orders-0: lost {records}", traces.WarningKind.COMMITTED_TRUNCATED),
-    ]
+    warned = partial(
+        traces.Warned, of_topic="orders", of_partition=0, first_offset=6, last_offset=9
+    )
+    kept = warned(f"orders-0: kept {records}", traces.WarningKind.COMMITTED_KEPT)
+    lost = warned(f"orders-0: lost {records}", traces.WarningKind.COMMITTED_TRUNCATED)
+    assert stage[2].traced(traces.Warned) == [kept, lost]
     assert stage[2].core.replica_set.notices == []
-    assert stage[2].core.replica_set.losses == [f"orders-0: lost {records}"]
+    assert stage[2].core.replica_set.losses == [lost]
 
 
 @pytest.mark.parametrize("isr", [[1, 2], [1]])

@@ -986,7 +986,7 @@ def test_a_damaged_log_stays_marked_until_the_controller_knows_of_it() -> None:
     [register] = stage[1].heard(bus.Register)
     assert register.logs[0].is_damaged
     assert mark not in disk.files
-    assert any("is damaged" in notice for notice in stage[1].core.replica_set.notices)
+    assert any("is damaged" in notice.text for notice in stage[1].core.replica_set.notices)
 
 
 def test_a_sync_that_failed_and_a_push_in_one_turn_stop_the_log_and_not_the_broker() -> None:

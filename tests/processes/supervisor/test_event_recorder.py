@@ -168,7 +168,16 @@ def test_a_warning_of_an_older_release_is_decoded_without_a_kind() -> None:
 def test_an_event_has_the_kind_of_its_warning() -> None:
     recorder, events = make_recorder()
     recorder.add_traces(2, 4, 1000, 1, [t.Warned("a", t.WarningKind.LOG_DAMAGED)])
-    assert events[0].fields == {"text": "a", "kind": "log damaged"}
+    assert events[0].fields.items() >= {"text": "a", "kind": "log damaged"}.items()
+
+
+def test_a_warning_of_lost_records_marks_its_partition_whatever_its_text() -> None:
+    recorder, events = make_recorder()
+    kind = t.WarningKind.COMMITTED_TRUNCATED
+    lost = t.Warned("other-1: a", kind, of_topic="orders", of_partition=2)
+    recorder.add_traces(2, 4, 1000, 1, [lost])
+    assert recorder.possible_losses == {"orders": {2: 1000}}
+    assert events[0].subject == "broker 2"
 
 
 def test_a_partition_of_consumer_offsets_is_not_shown_as_one_of_a_topic() -> None:

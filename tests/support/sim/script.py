@@ -35,6 +35,8 @@ import errno
 from collections.abc import Callable
 from typing import Any
 
+import msgspec
+
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.client_core.exchange import metadata_request
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
@@ -494,6 +496,9 @@ def _fetched(response: Any) -> str:
 def trace_line(trace: Any) -> str:
     """A trace as the output shows it: `BecameLeader orders-0 leader_epoch=1 log_end_offset=5`."""
     fields = {name: getattr(trace, name) for name in trace.__struct_fields__}
+    if trace.__struct_config__.repr_omit_defaults:
+        defaults = {field.name: field.default for field in msgspec.structs.fields(trace)}
+        fields = {name: value for name, value in fields.items() if value != defaults[name]}
     topic = fields.pop("topic", None)
     partition = fields.pop("partition", None)
     words = [type(trace).__name__]

@@ -306,5 +306,5 @@ def _documentation(definition: ConfigKey) -> str:
     if definition.no_effect:
         return f"{subject} Without effect: {definition.no_effect}"
     if definition.refused:
-        return f"{subject} Cannot be changed: {definition.refused}"
+        return f"{subject} Cannot be changed: {definition.refused.text()}"
     return definition.doc

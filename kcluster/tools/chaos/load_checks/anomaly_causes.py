@@ -128,18 +128,16 @@ def explain_anomalies(
     tps = [TopicPartition(topic, partition) for partition in partitions]
     histories = explain_partitions(events, tps, clock) if tps else {}
     restores = [event for event in events if event.event == "Restored"]
-    damages = [event for event in events if _is_log_damage_warning(event)]
+    damages = _log_damage_warnings(events)
     findings = []
     for (name, partition, brokers), ranges in result.runs.items():
         tp = TopicPartition(topic, partition)
-        # `Warned` has no field for a partition, and each of these texts begins with its name.
-        warnings = [event for event in damages if event.text.startswith((f"{tp} ", f"{tp}:"))]
         leaderships = histories[tp].leaderships if tp in histories else []
         elected = [term for term in leaderships if term.at_ms >= begun_ms and term.leader_epoch > 0]
         finder = _CauseFinder(
             producer=producer,
             restores=restores,
-            damages=warnings,
+            damages=damages.get(tp, ()),
             leaderships=elected,
             begun_ms=begun_ms,
             faults=faults,
@@ -190,9 +188,16 @@ def _is_unsafe_election(event: ClusterEvent) -> bool:
     return isinstance(trace, Elected) and trace.source in UNSAFE_SOURCES
 
 
-def _is_log_damage_warning(event: ClusterEvent) -> bool:
-    trace = trace_of(event) if event.type == "warning" else None
-    return isinstance(trace, Warned) and trace.kind in DAMAGES
+def _log_damage_warnings(
+    events: Iterable[ClusterEvent],
+) -> dict[TopicPartition, list[ClusterEvent]]:
+    warnings: dict[TopicPartition, list[ClusterEvent]] = {}
+    for event in events:
+        trace = trace_of(event) if event.type == "warning" else None
+        if isinstance(trace, Warned) and trace.kind in DAMAGES:
+            tp = TopicPartition(trace.of_topic, trace.of_partition)
+            warnings.setdefault(tp, []).append(event)
+    return warnings
 
 
 class _Cause(NamedTuple):

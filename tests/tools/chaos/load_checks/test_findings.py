@@ -258,11 +258,15 @@ def test_a_restore_of_a_snapshot_explains_a_loss() -> None:
     assert finding.causes == ["the supervisor restores the cluster from snapshot before"]
 
 
+def damage(text: str, partition: int) -> t.Warned:
+    return t.Warned(text, t.WarningKind.LOG_DAMAGED, of_topic="orders", of_partition=partition)
+
+
 def test_damage_explains_what_a_single_replica_lacks() -> None:
     case = Case(ALL)
     text = "orders-0 is damaged, so only its valid part is kept: bad CRC"
-    case.journal.by(100, 2, t.Warned("orders-01 is damaged", t.WarningKind.LOG_DAMAGED))
-    case.journal.by(200, 2, t.Warned(text, t.WarningKind.LOG_DAMAGED))
+    case.journal.by(100, 2, damage("orders-0 is not meant", partition=1))
+    case.journal.by(200, 2, damage(text, partition=0))
     case.lose(range(10, 12), 50, (2,))
     assert case.texts() == [
         f"orders-0, offsets 10 to 11 lost on broker 2: broker 2 reported: {text}"
@@ -363,7 +367,7 @@ def test_a_warning_that_is_not_about_damage_explains_no_loss() -> None:
 def test_damage_explains_differing_logs_and_comes_before_the_settings_of_the_producer() -> None:
     case = Case()
     text = "orders-0 is damaged"
-    case.journal.by(200, 2, t.Warned(text, t.WarningKind.LOG_DAMAGED))
+    case.journal.by(200, 2, damage(text, partition=0))
     case.result.add("diverged-logs", "", AnomalyLocation(0, 10, (1, 2)))
     case.result.add("corrupt-log", "", AnomalyLocation(0, 11, (2,)))
     case.lose(range(12, 13), 50, (2,))
