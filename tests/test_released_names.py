@@ -124,4 +124,4 @@ def test_only_a_program_that_uses_old_names_loads_their_modules() -> None:
     )
     loaded = set(done.stdout.split())
     assert "kcluster.cluster.cluster" in loaded
-    assert not loaded & {"kcluster.old_names.moved_modules", "kcluster.cluster.wording"}
+    assert not loaded & {"kcluster.old_names.moved_modules", "kcluster.old_names.cluster_wording"}

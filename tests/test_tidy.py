@@ -111,7 +111,7 @@ def sources(*parts: str) -> list[Path]:
 def packages() -> set[str]:
     """The packages and modules at the top of kcluster."""
     tops = {path.relative_to(ROOT / "kcluster").parts[0] for path in sources()}
-    return {top.removesuffix(".py") for top in tops} - {"__init__"}
+    return {top.removesuffix(".py") for top in tops} - {"__init__", "__main__"}
 
 
 def name(path: Path) -> str:

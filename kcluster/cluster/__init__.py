@@ -40,7 +40,6 @@ AsyncCluster has the same methods, as coroutines. The files:
     user_warnings       emits warnings for the line of the user's program
     failure_report      the text about a cluster for a failed test
     program_env         the environment with which a program of the user finds a cluster
-    wording             the old attribute `Cluster.wording`
 """
 
 from __future__ import annotations

@@ -34,7 +34,7 @@ from kcluster.wire.security import Security
 
 if TYPE_CHECKING:
     from kcluster.cluster.project.initial_content import InitialContent
-    from kcluster.observe.files.jsonl import InputRecord
+    from kcluster.text_formats.jsonl import InputRecord
 
 CHOICES: Final = {"restart": ("no", "on-failure", "always"), "transport": ("ipc", "tcp")}
 

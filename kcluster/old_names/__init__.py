@@ -3,6 +3,7 @@ tests/released_names.txt lists them all.
 
     renamed         the old names of classes, methods and arguments
     moved_modules   the old paths of modules
+    cluster_wording the old attribute `Cluster.wording`
 
 Each process imports this file, so it loads nothing else until a program uses an old path.
 """

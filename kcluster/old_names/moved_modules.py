@@ -21,6 +21,7 @@ MOVED_MODULES: Final = {
     "client_core.places": ("client_core.consumer_types", "Progress=ReadProgress"),
     "cluster.fault_methods": ("cluster.process_control", "FailoverResult KillOptions"),
     "cluster.roles": ("cluster.process_lookup", "PartitionName Role=RoleSelector"),
+    "cluster.wording": ("old_names.cluster_wording", "WORDING Wording"),
     "core.client": ("client_core", ""),
     "core.client.admin": ("client_core.admin", "Ask Operation Pause"),
     "core.client.deliveries": ("client_core.deliveries", "Batch"),

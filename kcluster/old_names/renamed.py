@@ -184,7 +184,7 @@ class OldClusterAliases(_OldNameAliases):
     timed_out: Any = "_timeout_error"
     timeout_error: Any = "_timeout_error"
 
-    wording = OldClassAttribute("kcluster.cluster.wording", "WORDING")
+    wording = OldClassAttribute("kcluster.old_names.cluster_wording", "WORDING")
 
     def _after_fork_in_child(self) -> None:
         """Let a subclass act in a forked child. A cluster's parts notice forks themselves."""

@@ -15,14 +15,14 @@ from msgspec.structs import replace
 from kcluster.basics.wording import printable
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.errors import InvalidInput
-from kcluster.observe.files.record_json import format_json_line
 from kcluster.registry import values
 from kcluster.registry.client import RegistryClient, SchemaEntry
 from kcluster.registry.find_version import find_version
 from kcluster.registry.formats.schema import InvalidValue, Schema, SchemaType
+from kcluster.text_formats.record_json import format_json_line
 
 if TYPE_CHECKING:
-    from kcluster.observe.files.jsonl import InputRecord, Parse
+    from kcluster.text_formats.jsonl import InputRecord, Parse
 
 
 class RecordFormatter:

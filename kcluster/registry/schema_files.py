@@ -28,7 +28,6 @@ import msgspec
 from kcluster.basics import user_files
 from kcluster.basics.wording import printable
 from kcluster.errors import InvalidInput, NotFound, UsageError
-from kcluster.observe.files.encodings import decode_file
 from kcluster.registry.client import (
     RegistryClient,
     RegistryRefused,
@@ -49,6 +48,7 @@ from kcluster.registry.formats.schema import (
     schema_class,
 )
 from kcluster.registry.schema_or_data import is_example_data
+from kcluster.text_formats.encodings import decode_file
 
 ENDINGS: Final = {".avsc": SchemaType.AVRO, ".json": SchemaType.JSON, ".proto": SchemaType.PROTOBUF}
 

@@ -23,8 +23,8 @@ from kcluster.cluster.operations.reassignment_plan import parse_reassignment_fil
 from kcluster.cluster.project import export, tables
 from kcluster.cluster.project.file import Project
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.observe.files.encodings import read_toml
-from kcluster.observe.files.toml_keys import locate_key
+from kcluster.text_formats.encodings import read_toml
+from kcluster.text_formats.toml_keys import locate_key
 
 PACKAGE = Path(kcluster.__file__).parent
 

@@ -11,10 +11,11 @@ import pytest
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.cli import main
-from kcluster.cli.commands.consume import _record_formatter
+from kcluster.cli.commands.consume import _block_formatter
+from kcluster.cli.records.consume_conflicts import EXCLUDES, RULES
 from kcluster.cli.records.consume_session import ConsumeSession, Isolation
 from kcluster.client_core.consumer import ConsumerRecord, OffsetSpec
-from kcluster.observe.files import record_template
+from kcluster.text_formats import record_template
 from kcluster.wire.records.batches import Record
 
 
@@ -66,36 +67,30 @@ def test_a_slow_reader_keeps_its_rate_after_a_long_wait_for_records(
     assert rate * 20 - 1 <= count <= rate * 20.2 + 2
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize(
-    ("words", "error"),
-    [
-        ("--share g -p 0", "--share and -p exclude each other"),
-        ("--share g --from 5", "--share and --from 5 exclude each other"),
-        ("--ack release", "--ack needs --share"),
-    ],
-)
-def test_options_that_do_not_fit_a_share_group_are_refused_by_name(
-    words: str, error: str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    assert main.run(["consume", "jobs", *words.split()]) == 2
-    assert error in capsys.readouterr().err
+VALUES = {
+    "-g": "-g billing",
+    "--share": "--share {workers}",
+    "--ack": "--ack release",
+    "--from {start}": "--from 5",
+    "--grep": "--grep {ann}",
+    "-p": "-p 0",
+    "-f": "-f %s",
+    "%d": "-f %d",
+    "--mask": "--mask m.toml",
+}
+"""How the options of the rules are typed, if they need a value."""
 
 
-@pytest.mark.parametrize(
-    ("words", "error"),
-    [
-        ("--mask m.toml -g billing", "--mask and -g exclude each other"),
-        ("--mask m.toml --share g", "--mask and --share exclude each other"),
-        ("--mask m.toml --grep ann", "--mask and --grep exclude each other"),
-        ("--mask m.toml --isolation-level read_uncommitted", "read_uncommitted exclude each other"),
-        ("--strict", "--strict needs --mask"),
-    ],
-)
-def test_options_that_do_not_fit_masks_are_refused_by_name(
-    words: str, error: str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    assert main.run(["consume", "orders", *words.split()]) == 2
+@pytest.mark.parametrize("rule", RULES, ids=lambda rule: f"{rule.option} {rule.other}")
+def test_options_that_conflict_are_refused_by_name(rule, capsys) -> None:
+    if rule.relation == EXCLUDES:
+        options = [rule.option, rule.other]
+        error = f"{rule.option} and {rule.other.format(start=5)} exclude each other"
+    else:
+        options = [rule.option]
+        error = f"{rule.option} needs {rule.other}"
+    words = " ".join(VALUES.get(option, option) for option in options).split()
+    assert main.run(["consume", "orders", *words]) == 2
     assert error in capsys.readouterr().err
 
 
@@ -113,7 +108,9 @@ def test_records_are_text_on_a_terminal_and_unchanged_in_a_pipe(
             (record_template.parse_template(r"\x1b[1m%k %h %s"), False),
             (None, True),
         ]
-        return [_record_formatter(form, None, is_json=is_json)(consumed) for form, is_json in forms]
+        return [
+            _block_formatter(form, None, is_json=is_json)([consumed]) for form, is_json in forms
+        ]
 
     *texts, line = printed(is_terminal=False)
     assert texts == [value + b"\n", b"\x1b[1m\x9b \x1b=\x08 " + value]

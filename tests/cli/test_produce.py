@@ -15,8 +15,8 @@ from kcluster.cli.records import produce_input, sender, target_topic
 from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.errors import ApiError, ErrorCode, InvalidInput
-from kcluster.observe.files.encodings import LineReader
-from kcluster.observe.files.jsonl import InputRecord
+from kcluster.text_formats.encodings import LineReader
+from kcluster.text_formats.jsonl import InputRecord
 
 
 def read(file: Path) -> list[tuple[int, bytes]]:

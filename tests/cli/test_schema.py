@@ -14,8 +14,8 @@ from kcluster.cli.commands import produce
 from kcluster.cli.framework import output
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.errors import UsageError
-from kcluster.observe.files import jsonl
 from kcluster.registry.record_serde import RecordFormatter, make_encoding_line_parser
+from kcluster.text_formats import jsonl
 from kcluster.wire.records.batches import Record
 from tests.support.cli.prompts import answer
 from tests.support.client.secure_broker import SecureBroker

@@ -27,6 +27,7 @@ from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.signal_handlers import catch_interrupts, interrupt_on_termination
 from kcluster.cli.framework.traits import traits
 from kcluster.cli.records import transport_and_errors
+from kcluster.cli.records.consume_conflicts import check_conflicts
 from kcluster.cli.records.consume_session import (
     ALONE_POLL_MS,
     WAIT_FOR_TOPIC,
@@ -40,8 +41,8 @@ from kcluster.client.consumer import Consumer
 from kcluster.client.runners.driver import Transport
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
-from kcluster.observe.files.record_json import escape_for_terminal, format_json_line
-from kcluster.observe.files.record_template import (
+from kcluster.text_formats.record_json import escape_for_terminal, format_json_line
+from kcluster.text_formats.record_template import (
     VALUE_LINE,
     Template,
     format_records,
@@ -61,13 +62,6 @@ _GROUP_ERRORS = {
     ),
     ErrorCode.GROUP_MAX_SIZE_REACHED: "group {group} has reached its maximum number of members",
     ErrorCode.INVALID_GROUP_ID: "{group!r} cannot be the name of a group",
-}
-
-_NOT_WITH_MASK = {
-    "-g": "the group would commit records whose masked fields it has never got",
-    "--share": "the group would acknowledge records whose masked fields it has never got",
-    "--grep": "it searches the unmasked records, and its messages can quote them",
-    "--isolation-level read_uncommitted": "like a copy, it takes only committed records",
 }
 
 RecordTransform = Callable[[Sequence[ConsumerRecord]], Sequence[ConsumerRecord]]
@@ -193,31 +187,41 @@ def consume(
             raise InvalidInput(what, why, "--format json")
         output.warning(f"{what}; --format json prints JSON lines")
     fields = None if template is None else parse_template(template)
-    is_uncommitted = isolation_level is Isolation.READ_UNCOMMITTED
-    _check_mask_options(mask, strict, (group, share, text, is_uncommitted or None))
+    if share == "":
+        what = "--share needs the name of a group"
+        raise InvalidInput(what, "the name is empty", f"{command} --share GROUP")
+    if text == "":
+        why = "the text of --grep is empty"
+        raise InvalidInput("there is no text to search for", why, f"{command} --grep TEXT -e")
+    is_given = {
+        "-g": group is not None,
+        "--share": share is not None,
+        "--ack": ack is not None,
+        "--from {start}": start not in (None, "start", "end"),
+        "--grep": text is not None,
+        "--ignore-case": ignores_case,
+        "-p": bool(partition),
+        "-e": exit_at_end,
+        "-o jsonl": output_format is ConsumeFormat.JSONL,
+        "-f": template is not None,
+        "%d": "d" in (fields or ()),
+        "--isolation-level read_committed": isolation_level is Isolation.READ_COMMITTED,
+        "--isolation-level read_uncommitted": isolation_level is Isolation.READ_UNCOMMITTED,
+        "--mask": mask is not None,
+        "--strict": bool(strict),
+    }
+    check_conflicts(
+        is_given,
+        command=command,
+        group=shell_quote(group or "GROUP"),
+        share=shell_quote(share or "GROUP"),
+        start=start or "",
+        text=shlex.quote(text or "TEXT"),
+    )
     default_level = Isolation.READ_UNCOMMITTED if mask is None else Isolation.READ_COMMITTED
-    if share is not None:
-        from kcluster.cli.records import consume_share
-
-        is_committed = isolation_level is Isolation.READ_COMMITTED
-        conflicts: dict[str, object] = {"-g": group, "-p": partition or None, "--grep": text}
-        conflicts |= {"-e": exit_at_end or None, "--isolation-level": is_committed or None}
-        consume_share.check_options(share, start, conflicts, command)
-    elif ack is not None or "d" in (fields or ()):
-        what = f"{'%d' if ack is None else '--ack'} needs --share"
-        why = "only a share group counts deliveries and takes acknowledgements"
-        raise InvalidInput(what, why, f"{command} --share GROUP")
     default_start = "end" if text is None else "start"
     position = position_parser.parse_position(default_start if start is None else start)
-    if template is not None and output_format is ConsumeFormat.JSONL:
-        what = "-f and -o jsonl exclude each other"
-        raise InvalidInput(what, "-f prints text, not JSON", "kcluster consume TOPIC -o jsonl")
-    if group is not None and partition:
-        why = "the group decides which partitions this member reads"
-        hint = f"kcluster consume {' '.join(topics)} -g {shell_quote(group)}"
-        raise InvalidInput("-g and -p exclude each other", why, hint)
 
-    _check_grep_options(text, group, command, ignores_case=ignores_case)
     client = None
     decoder = None
     grep = None
@@ -262,6 +266,8 @@ def consume(
     with interrupt_on_termination(), connection as transport, masking as change:
         try:
             if share is not None:
+                from kcluster.cli.records import consume_share
+
                 consume_share.check_topics_and_set_start(
                     session, share, cluster, bootstrap, has_start=bool(start)
                 )
@@ -303,30 +309,6 @@ def _block_formatter(
         return escape_for_terminal(text) if is_terminal else text
 
     return format_lines
-
-
-def _check_mask_options(mask: Path | None, strict: bool | None, values: Sequence[object]) -> None:
-    """Raise UsageError for options that conflict with --mask or need it. `values` has the values of
-    the options in `_NOT_WITH_MASK`, or None."""
-    if strict and mask is None:
-        raise InvalidInput("--strict needs --mask", "without rules, all records are unmasked")
-    for (name, why), value in zip(_NOT_WITH_MASK.items(), values, strict=True):
-        if mask is not None and value is not None:
-            raise InvalidInput(f"--mask and {name} exclude each other", why)
-
-
-def _check_grep_options(
-    text: str | None, group: str | None, command: str, *, ignores_case: bool
-) -> None:
-    """Raise UsageError if --grep is empty, is combined with -g, or is missing for --ignore-case.
-    The hints begin with `command`."""
-    if text == "" or (text is None and ignores_case):
-        why = "--ignore-case needs --grep" if text is None else "the text of --grep is empty"
-        raise InvalidInput("there is no text to search for", why, f"{command} --grep TEXT -e")
-    if text is not None and group is not None:
-        what = "-g and --grep exclude each other"
-        why = f"group {group} would commit the records that do not match, and never get them"
-        raise InvalidInput(what, why, f"{command} --grep {shlex.quote(text)} -e")
 
 
 def _read_without_group(

@@ -30,10 +30,10 @@ from kcluster.cli.records.target_topic import TargetTopic
 from kcluster.client.producer import Producer
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.observe.files import encodings
-from kcluster.observe.files.ambiguous_lines import WholeRecordCheck
-from kcluster.observe.files.jsonl import InputRecord, Parse, parse_record
-from kcluster.observe.files.record_template import expand_escapes
+from kcluster.text_formats import encodings
+from kcluster.text_formats.ambiguous_lines import WholeRecordCheck
+from kcluster.text_formats.jsonl import InputRecord, Parse, parse_record
+from kcluster.text_formats.record_template import expand_escapes
 from kcluster.wire.records.batches import Header
 from kcluster.wire.records.compression import Compression
 from kcluster.wire.records.schema_ids import HEADER_ENDING

@@ -35,7 +35,7 @@ from kcluster.basics import command_hints
 from kcluster.basics.command_hints import COMMANDS, PROJECT_TABLES, SYNONYMS
 from kcluster.cli.framework import parameters
 from kcluster.errors import InvalidInput
-from kcluster.observe.files.toml_keys import flatten_table, locate_key, value_as_option_text
+from kcluster.text_formats.toml_keys import flatten_table, locate_key, value_as_option_text
 
 PROJECT_FILE = Path(command_hints.PROJECT_FILE)
 ENVIRONMENT = "KCLUSTER"
@@ -86,7 +86,7 @@ def read_values(config_files: list[Path]) -> Values:
 
 
 def _parse_toml(file: Path) -> dict[str, Any]:
-    from kcluster.observe.files import encodings
+    from kcluster.text_formats import encodings
 
     return encodings.read_toml(file, "kcluster config path")
 

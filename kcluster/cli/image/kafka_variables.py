@@ -33,7 +33,7 @@ from kcluster.config.brokers import BROKER_SETTINGS
 from kcluster.config.removed_settings import RENAMED
 from kcluster.config.startup_settings import env_to_kafka_name, merge_settings, parse_settings
 from kcluster.errors import InvalidInput
-from kcluster.observe.files.toml_keys import value_as_option_text
+from kcluster.text_formats.toml_keys import value_as_option_text
 
 TOPIC_SETTINGS = ("create.topics", "create.topics.separator")
 READ_BY_THE_IMAGE = (*LISTENER_SETTINGS, *TOPIC_SETTINGS)

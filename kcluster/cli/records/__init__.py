@@ -4,6 +4,7 @@ transport_and_errors  opens the connection, and turns error codes into errors fo
 produce_input         reads the lines of `produce`, and warns of a wrong format
 target_topic          compares the topic of `produce` with its name and its records
 sender                sends records, and counts those that are written
+consume_conflicts     lists the options of `consume` that exclude or need each other
 consume_session       decides what `consume` reads, at which rate, and when it ends
 output_pipe           keeps a group from committing once the reader of a pipe has gone
 consume_share         reads as a member of a share group

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Final
 
 from kcluster.basics.command_hints import shell_quote
@@ -16,41 +15,12 @@ from kcluster.client.share_consumer import ShareConsumer
 from kcluster.client_core.consumer_types import OffsetSpecType
 from kcluster.client_core.share_consumer import ShareSettings
 from kcluster.client_core.share_records import AcknowledgeResult
-from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
+from kcluster.errors import ApiError, ErrorCode, UsageError
 
 OFFSET_RESET: Final = "share.auto.offset.reset"
 
 WAIT_MS: Final = 200
 """How long a fetch waits for records. The command cannot end before the response."""
-
-EXCLUDED: Final = {
-    "-g": "a group is either a consumer group or a share group",
-    "-p": "the group decides which partitions this member reads",
-    "--grep": "the records that do not match would be acknowledged, and no member would get them",
-    "-e": "a queue has no end, because released records come again; -n exits after N records",
-    "--isolation-level": "all members use the setting share.isolation.level of their group",
-}
-"""The options that cannot be used with --share, and why."""
-
-
-def check_options(
-    group: str, start: str | None, given_options: Mapping[str, object], command: str
-) -> None:
-    """Raise UsageError for options that make no sense in a share group.
-
-    `given_options` has the values of the options in `EXCLUDED`, or None. `command` begins the
-    hints.
-    """
-    hint = f"{command} --share {shell_quote(group or 'GROUP')}"
-    if not group:
-        raise InvalidInput("--share needs the name of a group", "the name is empty", hint)
-    for name, why in EXCLUDED.items():
-        if given_options[name] is not None:
-            raise InvalidInput(f"--share and {name} exclude each other", why, hint)
-    if start not in (None, "start", "end"):
-        what = f"--share and --from {start} exclude each other"
-        why = "a new share group begins at start or end; `kcluster group reset` moves it"
-        raise InvalidInput(what, why, f"{hint} --from start")
 
 
 def check_topics_and_set_start(

@@ -13,9 +13,9 @@ from typing import IO, Any
 from kcluster.basics.command_hints import shell_quote
 from kcluster.cli.framework import output
 from kcluster.errors import InvalidInput, KclusterError
-from kcluster.observe.files import ambiguous_lines, record_checks
-from kcluster.observe.files.encodings import LINE_BYTES_MAX, LineReader, decode_file, is_binary
-from kcluster.observe.files.jsonl import InputRecord, Parse, parse_record
+from kcluster.text_formats import ambiguous_lines, record_checks
+from kcluster.text_formats.encodings import LINE_BYTES_MAX, LineReader, decode_file, is_binary
+from kcluster.text_formats.jsonl import InputRecord, Parse, parse_record
 
 STANDARD_INPUT = "the input"
 Lines = list[tuple[int, bytes]]

@@ -24,8 +24,8 @@ from kcluster.client.runners.interrupts import defers_interrupts
 from kcluster.client_core.producer import DeliveredBatch, Delivery, FailedBatch, ProducerSettings
 from kcluster.client_core.producer_partitions import ProducerRecord
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
-from kcluster.observe.files.jsonl import InputRecord
-from kcluster.observe.files.record_checks import KEY_IS_REQUIRED
+from kcluster.text_formats.jsonl import InputRecord
+from kcluster.text_formats.record_checks import KEY_IS_REQUIRED
 from kcluster.wire.records.batches import Header
 
 CHUNK_BYTES = 1 << 18

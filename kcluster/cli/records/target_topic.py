@@ -15,8 +15,8 @@ from kcluster.cli.framework.admin_access import explain_errors
 from kcluster.client.admin import Admin, connect_admin
 from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.observe.files.jsonl import InputRecord
-from kcluster.observe.files.record_checks import age_limit_ms
+from kcluster.text_formats.jsonl import InputRecord
+from kcluster.text_formats.record_checks import age_limit_ms
 
 LOOKUP_MS: Final = 5000
 """How long a request may take whose response is only needed for a warning."""

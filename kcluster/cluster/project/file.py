@@ -19,13 +19,13 @@ from kcluster.cluster.security import RESOURCES, acl_for
 from kcluster.config.topics import check_topic_config
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import ApiError, InvalidInput, UsageError
-from kcluster.observe.files.encodings import read_toml
-from kcluster.observe.files.jsonl import InputRecord
-from kcluster.observe.files.record_file import read_records
-from kcluster.observe.files.toml_keys import flatten_table, locate_key, value_as_option_text
 from kcluster.supervisor_client.emulated_release import parse_kafka_release
 from kcluster.supervisor_client.option_names import check_start_configs
 from kcluster.supervisor_client.passwords import ADMIN
+from kcluster.text_formats.encodings import read_toml
+from kcluster.text_formats.jsonl import InputRecord
+from kcluster.text_formats.record_file import read_records
+from kcluster.text_formats.toml_keys import flatten_table, locate_key, value_as_option_text
 from kcluster.wire.acl import CLUSTER_NAME, EVERYTHING, Acl, Permission
 
 if TYPE_CHECKING:

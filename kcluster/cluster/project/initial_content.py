@@ -22,8 +22,8 @@ from kcluster.cluster.project.seed_records import fingerprint
 from kcluster.cluster.project.start_options import ClusterOrigin
 from kcluster.config.startup_settings import parse_settings
 from kcluster.errors import InvalidInput, Unhealthy, UsageError
-from kcluster.observe.files.encodings import read_toml
 from kcluster.supervisor_client.cluster_file import ClusterFile
+from kcluster.text_formats.encodings import read_toml
 
 if TYPE_CHECKING:
     from kcluster.cluster.local_connection import LocalConnection

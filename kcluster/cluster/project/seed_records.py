@@ -15,8 +15,8 @@ from kcluster.client_core.producer_partitions import ProducerRecord
 from kcluster.cluster.project.file import Project
 from kcluster.config.deletion import POLICY
 from kcluster.errors import ApiError, ErrorCode, UsageError
-from kcluster.observe.files.jsonl import InputRecord
-from kcluster.observe.files.record_checks import KEY_IS_REQUIRED, age_limit_ms
+from kcluster.text_formats.jsonl import InputRecord
+from kcluster.text_formats.record_checks import KEY_IS_REQUIRED, age_limit_ms
 
 if TYPE_CHECKING:
     from kcluster.cluster.local_connection import LocalConnection

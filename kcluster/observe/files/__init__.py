@@ -1,4 +1,4 @@
-"""This package reads and checks the files of a cluster, and reads and writes records as text.
+"""This package reads and checks the files of a cluster.
 
 segments             the segment files of each replica: `kcluster segments`
 partition_names      the partitions that a name stands for: `kcluster events` and `kcluster why`
@@ -11,12 +11,4 @@ verify_transactions  a check of its transaction indexes
 verify_compacted     a comparison of the replicas of a compacted topic
 checked_replica      a replica that is checked, and the damage found in it
 stored_replicas      the offsets and segments of the replicas of a broker that does not run
-record_json          keys, values and headers of records as JSON fields
-jsonl                parses records from JSON lines, for `produce`
-record_file          a whole file of records, for `test-app` and kcluster.toml
-record_checks        the usual mistakes in such a file, and in the input of `produce`
-ambiguous_lines      the JSON lines that can be read as a whole record or as a value
-record_template      records as text, in the format of `consume -f`
-encodings            text files as editors save them, for commands that read such files
-toml_keys            the keys of a TOML file, and their lines
 """

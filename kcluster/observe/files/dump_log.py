@@ -28,8 +28,8 @@ from kcluster.core.log.segment import LOG
 from kcluster.core.metadata import metadata_log, records, segments
 from kcluster.errors import CorruptLogError, RemoteProtocolError
 from kcluster.observe.files.checked_replica import ReadOnlyFiles
-from kcluster.observe.files.record_json import header_list, text_or_base64_field
 from kcluster.observe.files.verify_log import base_offsets
+from kcluster.text_formats.record_json import header_list, text_or_base64_field
 from kcluster.wire.records import group_records, transaction_records
 from kcluster.wire.records.batches import (
     HEADER_BYTES,

@@ -11,9 +11,9 @@ import msgspec
 
 from kcluster.cluster.program_env import names_first_broker, parse_address_variables
 from kcluster.errors import InvalidInput
-from kcluster.observe.files import jsonl
-from kcluster.observe.files.record_checks import parse_json_object
-from kcluster.observe.files.record_file import read_records
+from kcluster.text_formats import jsonl
+from kcluster.text_formats.record_checks import parse_json_object
+from kcluster.text_formats.record_file import read_records
 from kcluster.tools.trials.program_checks.options import CheckOptions, Expectation, InputText
 from kcluster.tools.trials.program_checks.results import FindingKind, decode_text
 

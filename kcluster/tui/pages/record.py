@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Final
 from kcluster.basics.command_hints import make_hints_runnable
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client_core.consumer_types import ConsumerRecord
-from kcluster.observe.files.record_json import format_json_line
 from kcluster.observe.snapshot import PartitionStatus
+from kcluster.text_formats.record_json import format_json_line
 from kcluster.tui.keys import COPY, FORMAT, KeyBinding
 from kcluster.tui.page import PageHost
 from kcluster.tui.records.reading import (

@@ -13,7 +13,7 @@ from random import Random
 import pytest
 
 from kcluster.client import Admin, Producer
-from kcluster.observe.files.encodings import MARKS
+from kcluster.text_formats.encodings import MARKS
 from tests.support.commands import kcluster, program
 from tests.support.live.clusters import LiveCluster
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.observe.files.record_file import FILE_BYTES_MAX, RECORDS_MAX
+from kcluster.text_formats.record_file import FILE_BYTES_MAX, RECORDS_MAX
 from kcluster.tools.trials.plan import (
     RECORDS_MIN,
     InputFile,

@@ -29,8 +29,8 @@ from kcluster.basics import user_files
 from kcluster.basics.partitions import NO_LEADER
 from kcluster.basics.quantities import parse_duration_ms
 from kcluster.errors import InvalidInput, NotFound, UsageError
-from kcluster.observe.files.encodings import decode_file
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
+from kcluster.text_formats.encodings import decode_file
 
 SHIPPED: Final = Path(__file__).with_name("shipped")
 """The directory of the scenarios that belong to kcluster."""

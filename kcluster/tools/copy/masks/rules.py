@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from kcluster.basics.wording import printable
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.observe.files.encodings import read_toml
+from kcluster.text_formats.encodings import read_toml
 from kcluster.tools.copy.masks.pseudonyms import KINDS
 
 CONSTANT: Final = "constant:"

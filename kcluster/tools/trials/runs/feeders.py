@@ -21,7 +21,7 @@ from kcluster.client import Producer
 from kcluster.client_core.results import SHARE, Group
 from kcluster.cluster import Cluster
 from kcluster.errors import ApiError, Unhealthy, UsageError
-from kcluster.observe.files.jsonl import InputRecord
+from kcluster.text_formats.jsonl import InputRecord
 from kcluster.tools.trials.plan import InputFile, TrialPlan
 from kcluster.tools.trials.program_checks.history import CommitExtent
 from kcluster.tools.trials.program_checks.options import Line

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import pluralize
 from kcluster.client_core.partitioner import partition_of_key
-from kcluster.observe.files.jsonl import InputRecord
+from kcluster.text_formats.jsonl import InputRecord
 from kcluster.tools.trials.program_checks.fault_points import Failure
 from kcluster.tools.trials.program_checks.history import CommitExtent, FaultBegan, InputAborted
 from kcluster.tools.trials.runs.feeders import Item, TopicFeeder

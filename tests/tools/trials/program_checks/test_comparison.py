@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 import pytest
 
 from kcluster.errors import Unhealthy
-from kcluster.observe.files.record_file import RECORDS_MAX
+from kcluster.text_formats.record_file import RECORDS_MAX
 from kcluster.tools.trials.program_checks import comparison
 from kcluster.tools.trials.program_checks.comparison import (
     EXAMPLES_MAX,

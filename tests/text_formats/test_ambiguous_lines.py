@@ -17,12 +17,12 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.cli.commands import produce
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.observe.files import jsonl
-from kcluster.observe.files.ambiguous_lines import AS_VALUE
-from kcluster.observe.files.record_file import read_records
-from kcluster.observe.files.record_json import format_json_line
+from kcluster.text_formats import jsonl
+from kcluster.text_formats.ambiguous_lines import AS_VALUE
+from kcluster.text_formats.record_file import read_records
+from kcluster.text_formats.record_json import format_json_line
 from kcluster.wire.records.batches import Record
-from tests.observe.files.test_jsonl import KINDS
+from tests.text_formats.test_jsonl import KINDS
 
 ROOT = Path(__file__).parents[3]
 READING = '{"timestamp":1767000000,"value":21.5}'

@@ -20,7 +20,7 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.observe.files.encodings import find_typographic_char
+from kcluster.text_formats.encodings import find_typographic_char
 from kcluster.wire.records.batches import Header
 
 EXAMPLE: Final = '{"key": "user-7", "value": "...", "headers": {"source": "web"}}'

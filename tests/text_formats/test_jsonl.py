@@ -9,9 +9,9 @@ import pytest
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.errors import UsageError
-from kcluster.observe.files import record_template
-from kcluster.observe.files.jsonl import InputRecord, parse_record
-from kcluster.observe.files.record_json import format_json_line
+from kcluster.text_formats import record_template
+from kcluster.text_formats.jsonl import InputRecord, parse_record
+from kcluster.text_formats.record_json import format_json_line
 from kcluster.wire.records.batches import Header, Record
 
 KINDS: list[tuple[bytes | None, bytes | None, list[Header]]] = [

@@ -9,8 +9,8 @@ from typing import Final
 
 from kcluster.basics.wording import pluralize
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.observe.files import ambiguous_lines, jsonl, record_checks
-from kcluster.observe.files.encodings import LineReader, compression_error
+from kcluster.text_formats import ambiguous_lines, jsonl, record_checks
+from kcluster.text_formats.encodings import LineReader, compression_error
 
 RECORDS_MAX: Final = 20_000
 FILE_BYTES_MAX: Final = 16 << 20

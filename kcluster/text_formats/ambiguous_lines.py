@@ -13,8 +13,8 @@ from typing import Final
 import msgspec
 
 from kcluster.basics.wording import printable
-from kcluster.observe.files.jsonl import FIELDS, JsonRecord
-from kcluster.observe.files.record_checks import parse_json_object
+from kcluster.text_formats.jsonl import FIELDS, JsonRecord
+from kcluster.text_formats.record_checks import parse_json_object
 
 AS_VALUE: Final = '{"key": null, "value": LINE}'
 """The spelling of a line that is a value. A line with a field `key` has only one reading."""

@@ -14,9 +14,9 @@ import pytest
 
 from kcluster.cli.framework import option_defaults
 from kcluster.errors import UsageError
-from kcluster.observe.files import encodings
-from kcluster.observe.files.encodings import BINARY, LineReader
-from kcluster.observe.files.record_file import read_records
+from kcluster.text_formats import encodings
+from kcluster.text_formats.encodings import BINARY, LineReader
+from kcluster.text_formats.record_file import read_records
 
 TEXT = "naïve\tcafé\nzweite Zeile\n\nlast"
 LINES = [line.encode() for line in TEXT.split("\n")]

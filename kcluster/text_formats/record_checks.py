@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import PurePath
 from typing import Any, Final
 
-from kcluster.observe.files import jsonl
+from kcluster.text_formats import jsonl
 
 KEY_IS_REQUIRED: Final = "a compacted topic takes only records with a key"
 

@@ -10,7 +10,7 @@ from typing import Final
 
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.errors import InvalidInput
-from kcluster.observe.files.record_json import escape_for_terminal
+from kcluster.text_formats.record_json import escape_for_terminal
 
 Template = list[str | bytes]
 """A parsed template has the letters of fields as `str`, and the text between them as `bytes`."""
