@@ -29,7 +29,7 @@ QUICK = ("01-", "07-", "08-")
 
 CLAIMS = {
     "02-segments": {1: "2 partitions, with 3 replicas"},
-    "03-keys": {1: "learn-keys-1: the same", 3: "in learn-keys-2"},
+    "03-keys": {1: "learn-keys-1: the same", 3: "in learn-keys-2", 4: "cancelled, .* one paid"},
     "04-offsets": {3: "got 4 records"},
     "05-groups": {3: "3 members. 1 of them"},
     "08-leader": {4: "lost: 0"},
