@@ -31,7 +31,7 @@ PARTS = part-core part-tools part-front-ends part-live part-macos
 
 .PHONY: up help setup check fix test test-all test-extended test-catalogue test-advice \
 	test-portable test-previous platform-packages postgres-package \
-	bench bench-kafka soak sim fuzz mutate mutants screenshots docs lock \
+	bench bench-kafka soak sim fuzz mutate mutants screenshots docs rewrite lock \
 	$(PLAIN_SUITES) $(SETUPS) $(PARTS)
 
 up: $(RUN_READY)  ## start a cluster: three brokers when it is new
@@ -149,9 +149,9 @@ test-catalogue: $(TEST_READY) postgres-package
 	$(PY) -m pytest -n 4 --maxschedchunk 1 tests/live/trials/test_table_services.py
 
 # The tests, the signatures, the examples and the manual of an earlier release, against this package.
-# PREVIOUS is its tag or its commit; the default is 0.4.0. Its package is moved aside, so that mypy
+# PREVIOUS is its commit; the default is 0.5.0. Its package is moved aside, so that mypy
 # can read it and nothing imports it. TESTS narrows the checks.
-PREVIOUS ?= e338da95
+PREVIOUS ?= 8d76b915
 test-previous: $(TEST_READY)
 	rm -rf build/previous && mkdir -p build/previous/package
 	git archive --output build/previous/files.tar $(PREVIOUS)
@@ -212,6 +212,12 @@ screenshots: $(RUN_READY)
 docs: $(DOCS_READY)  ## build the manual as a site with search, in build/site
 	NO_MKDOCS_2_WARNING=1 $(PY) -m mkdocs build --config-file docs/site/mkdocs.yml
 	@echo "to read it at http://localhost:8000: $(PY) -m http.server -b localhost -d build/site"
+
+# Read the difference before you commit it.
+rewrite: $(TEST_READY)  ## write the generated pages, the expected screens and the stories again
+	KCLUSTER_REWRITE=1 $(PY) -m pytest -q tests/test_reference.py tests/test_docs.py \
+		tests/config/test_docs.py tests/sim/test_scripts.py \
+		$$(grep -rl --include='test_*.py' assert_golden tests/tui)
 
 lock:  ## write requirements.lock after a change of the dependencies
 	.ci/lock

@@ -1,6 +1,6 @@
 """The README and the pages under docs/ say what the code says, and their links lead somewhere.
 
-KCLUSTER_REWRITE=1 writes the table of APIs anew.
+`make rewrite` writes the table of APIs anew.
 """
 
 from __future__ import annotations

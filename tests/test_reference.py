@@ -1,6 +1,6 @@
 """The generated pages of docs/reference/ agree with the code.
 
-KCLUSTER_REWRITE=1 writes them anew. To change their text, change a help text or a docstring.
+`make rewrite` writes them anew. To change their text, change a help text or a docstring.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def test_the_page_is_current(name: str, generate: Callable[[], str]) -> None:
     # Only the first lines that differ are shown, because pytest would take long to compare pages.
     lines = zip_longest(page.read_text("utf-8").split("\n"), text.split("\n"))
     for stored, generated in lines:
-        assert stored == generated, "try: KCLUSTER_REWRITE=1 pytest tests/test_reference.py"
+        assert stored == generated, "try: make rewrite"
     assert text.startswith(GENERATED + "\n")
     assert not re.findall(r" at 0x[0-9a-f]+|/home/|/Users/|\x08", text)
     assert not [block for block in blocks(page) if block.runs and block.language != "text"]

@@ -122,12 +122,16 @@ class Cluster(OldClusterAliases):
     when this process exits in any way. Its data is then deleted, unless `directory` was given.
 
     Several threads can use it at the same time, and forked child processes, which cannot end it.
-    Timeouts are in seconds. Methods that take processes accept brokers, or a role: `leader_of`,
-    `follower_of` (one follower) or `followers_of` a partition such as "orders-0", `coordinator_of`
-    a consumer group, or `controller=True`. Only running brokers count as followers, except in
-    `start` and `resume`. Those two return all ids, and the others the id of the first process. The
-    id of the coordinator is 0, or -2 if a broker has the id 0. A wait that takes too long raises
-    `ClusterTimeout`, which is a `TimedOut` and a `TimeoutError`."""
+
+    Methods that take processes accept brokers, or a role: `leader_of`, `follower_of` (one follower)
+    or `followers_of` a partition such as "orders-0", `coordinator_of` a consumer group, or
+    `controller=True`. Only running brokers count as followers, except in `start` and `resume`.
+
+    `start` and `resume` return the ids of all their processes, and the other methods the id of the
+    first one. The id of the coordinator is 0, or -2 if a broker has the id 0.
+
+    Timeouts are in seconds. A wait that takes too long raises `ClusterTimeout`, which is a
+    `TimedOut` and a `TimeoutError`."""
 
     name: str
     bootstrap: str

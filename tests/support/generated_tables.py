@@ -22,4 +22,4 @@ def assert_tables_are_current(page: Path, *tables: str) -> None:
     after = GENERATED.sub(lambda _: f"{BEGIN}\n{next(remaining)}\n{END}", before)
     if os.environ.get("KCLUSTER_REWRITE"):
         page.write_text(after, "utf-8")
-    assert page.read_text("utf-8") == after, "KCLUSTER_REWRITE=1 updates the page"
+    assert page.read_text("utf-8") == after, "`make rewrite` updates the page"

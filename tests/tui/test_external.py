@@ -1,6 +1,6 @@
 """The TUI of a cluster that is known only through Kafka's requests. There is no cluster.
 
-`KCLUSTER_REWRITE=1 pytest tests/tui/test_external.py` writes the pictures anew.
+`make rewrite` writes the pictures anew.
 """
 
 from __future__ import annotations

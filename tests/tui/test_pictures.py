@@ -1,6 +1,6 @@
 """Compares the TUI of an example cluster with stored pictures in `golden/`.
 
-`KCLUSTER_REWRITE=1 pytest tests/tui/test_pictures.py` writes them anew. Read the difference.
+`make rewrite` writes them anew. Read the difference.
 """
 
 from __future__ import annotations

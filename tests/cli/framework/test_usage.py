@@ -236,6 +236,13 @@ def test_version_is_a_command_and_an_option(capsys: pytest.CaptureFixture[str]) 
         assert capsys.readouterr().out == f"{describe_release()}\n"
 
 
+def test_the_package_runs_as_a_module_with_the_exit_code_of_its_command() -> None:
+    command = [sys.executable, "-m", "kcluster", "consume", "orders", "--strict"]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (result.returncode, result.stdout) == (2, "")
+    assert "--strict needs --mask" in result.stderr
+
+
 @pytest.mark.extended
 def test_no_command_imports_pydantic() -> None:
     """Typer 0.29 needs it to read values, which kcluster reads itself."""

@@ -21,7 +21,8 @@ from tests.support.reference.markdown import fenced, inline, page, prose, table
 from tests.support.reference.source import Member
 
 INTRODUCTION = """\
-This page has the signatures and docstrings of the public names. The guides to \
+This page has the signatures and docstrings of the public names. They keep working in later \
+releases; a new name that is not listed here may change. The guides to \
 [pytest](../guides/pytest.md) and to [the Python client](../guides/python-client.md) show them in \
 use."""
 

@@ -49,4 +49,4 @@ def assert_golden(name: str, text: str) -> None:
     if os.environ.get("KCLUSTER_REWRITE"):
         path.parent.mkdir(exist_ok=True)
         path.write_text(text)
-    assert text == path.read_text(), f"{path} differs; KCLUSTER_REWRITE=1 writes it anew"
+    assert text == path.read_text(), f"{path} differs; `make rewrite` writes it anew"
