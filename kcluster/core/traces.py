@@ -71,10 +71,6 @@ class WarningKind:
 class Trace(msgspec.Struct, frozen=True, tag=True):
     """Base class. `str()` gives the line that log files and the simulator's stories show."""
 
-    def __str__(self) -> str:
-        fields = (f"{name}={getattr(self, name)!r}" for name in self.__struct_fields__)
-        return f"{type(self).__name__}({', '.join(fields)})"
-
 
 class PartitionTrace(Trace, frozen=True):
     """Base class of the traces about one partition. Their own fields follow these two."""

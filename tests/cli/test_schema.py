@@ -232,7 +232,8 @@ def test_json_lines_add_what_is_decoded_and_can_be_written_back(
     tp = TopicPartition("orders", 0)
     line = formatter.json_line(ConsumerRecord(tp, Record(TEA, b"\0\0\0\0\2\x02k")))
     assert (json.loads(line)["decoded"], json.loads(line)["key_decoded"]) == ({"item": "tea"}, "k")
-    assert jsonl.parse_record(line, 1)[1:3] == (TEA, b"\0\0\0\0\2\x02k")
+    record = jsonl.parse_record(line, 1)
+    assert (record.value, record.key) == (TEA, b"\0\0\0\0\2\x02k")
     assert formatter.value_line(ConsumerRecord(tp, Record(TEA))) == b'{"item":"tea"}\n'
     for stored in (b"plain", b"\0\0\0\0\x09", b"\0\0\0\0\x0a", TEA + b"more"):
         assert formatter.value_line(ConsumerRecord(tp, Record(stored))) == stored + b"\n"
@@ -255,7 +256,8 @@ def test_produce_encodes_lines_and_names_the_one_that_does_not_fit(registry: Reg
         (b'{"key": "7", "value": "old", "decoded": {"item": "tea"}}', TEA),
         (b'{"key": "7", "value": null}', None),
     ]:
-        assert parse(line, 1)[1:3] == (value, b"\0\0\0\0\2\x027")  # type: ignore[index]
+        record = parse(line, 1)
+        assert (record.value, record.key) == (value, b"\0\0\0\0\2\x027")
     with pytest.raises(UsageError, match=r"(?s)value of line 3 does not fit orders-value.*item"):
         parse(b'{"value": {"item": 5}}', 3)
     with pytest.raises(UsageError, match="value of line 4 is not JSON"):

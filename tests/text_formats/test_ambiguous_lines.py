@@ -24,7 +24,7 @@ from kcluster.text_formats.record_json import format_json_line
 from kcluster.wire.records.batches import Record
 from tests.text_formats.test_jsonl import KINDS
 
-ROOT = Path(__file__).parents[3]
+ROOT = Path(__file__).parents[2]
 READING = '{"timestamp":1767000000,"value":21.5}'
 
 OWN_DATA = {

@@ -73,7 +73,8 @@ def test_a_line_of_consume_keeps_its_key_headers_partition_and_time(tmp_path: Pa
         "headers": {"source": "web"},
     }
     [record] = read(tmp_path, [json.dumps(line)], least=1).records
-    assert record[1:6] == (b"\xff", b"k", [("source", b"web")], 1, 5)
+    assert (record.value, record.key, record.headers) == (b"\xff", b"k", [("source", b"web")])
+    assert (record.partition, record.timestamp_ms) == (1, 5)
 
 
 @pytest.mark.parametrize(
