@@ -52,7 +52,7 @@ _REMOVED: Final = {
     "advertised.port": set_by("--advertise"),
     "host.name": set_by("--host"),
     "port": set_by("--port"),
-    "create.topics": Refusal("`{} NAME:PARTITIONS:REPLICAS` creates topics.", ("--topic",)),
+    "create.topics": Refusal("`{}` creates topics.", ("--topic",)),
 }
 """Settings of older versions and of container images that are refused, with what to use instead.
 Ignoring them would change what the cluster does."""

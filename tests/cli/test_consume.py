@@ -12,7 +12,7 @@ import pytest
 from kcluster.basics.partitions import TopicPartition
 from kcluster.cli import main
 from kcluster.cli.commands.consume import _block_formatter
-from kcluster.cli.records.consume_conflicts import EXCLUDES, RULES
+from kcluster.cli.records.consume_conflicts import RULES
 from kcluster.cli.records.consume_session import ConsumeSession, Isolation
 from kcluster.client_core.consumer import ConsumerRecord, OffsetSpec
 from kcluster.text_formats import record_template
@@ -69,10 +69,10 @@ def test_a_slow_reader_keeps_its_rate_after_a_long_wait_for_records(
 
 VALUES = {
     "-g": "-g billing",
-    "--share": "--share {workers}",
+    "--share": "--share workers",
     "--ack": "--ack release",
-    "--from {start}": "--from 5",
-    "--grep": "--grep {ann}",
+    "--from POSITION": "--from 5",
+    "--grep": "--grep ann",
     "-p": "-p 0",
     "-f": "-f %s",
     "%d": "-f %d",
@@ -83,15 +83,17 @@ VALUES = {
 
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: f"{rule.option} {rule.other}")
 def test_options_that_conflict_are_refused_by_name(rule, capsys) -> None:
-    if rule.relation == EXCLUDES:
+    if rule.relation == "excludes":
         options = [rule.option, rule.other]
-        error = f"{rule.option} and {rule.other.format(start=5)} exclude each other"
+        error = f"{rule.option} and {rule.other} exclude each other"
     else:
         options = [rule.option]
         error = f"{rule.option} needs {rule.other}"
     words = " ".join(VALUES.get(option, option) for option in options).split()
     assert main.run(["consume", "orders", *words]) == 2
-    assert error in capsys.readouterr().err
+    printed = capsys.readouterr().err
+    assert error in printed
+    assert "try: the same command with" in printed
 
 
 def test_records_are_text_on_a_terminal_and_unchanged_in_a_pipe(

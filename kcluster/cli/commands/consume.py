@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import enum
-import shlex
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, closing, nullcontext
@@ -13,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from kcluster.basics.command_hints import command_with_name, is_saved_cluster, shell_quote
+from kcluster.basics.command_hints import command_with_name, is_saved_cluster
 from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.admin_access import cluster_hint_options
 from kcluster.cli.framework.options import (
@@ -176,7 +175,6 @@ def consume(
     kcluster consume orders -f '%p %o %k %s\\n'
     """
     at = cluster_hint_options(cluster, bootstrap)
-    command = f"kcluster consume {' '.join(topics)}{at}"
     if template is not None and template.lower() in ("json", "jsonl"):
         template = None
         output_format = ConsumeFormat.JSONL
@@ -188,16 +186,14 @@ def consume(
         output.warning(f"{what}; --format json prints JSON lines")
     fields = None if template is None else parse_template(template)
     if share == "":
-        what = "--share needs the name of a group"
-        raise InvalidInput(what, "the name is empty", f"{command} --share GROUP")
+        raise InvalidInput("--share needs the name of a group", "the name is empty")
     if text == "":
-        why = "the text of --grep is empty"
-        raise InvalidInput("there is no text to search for", why, f"{command} --grep TEXT -e")
+        raise InvalidInput("there is no text to search for", "the text of --grep is empty")
     is_given = {
         "-g": group is not None,
         "--share": share is not None,
         "--ack": ack is not None,
-        "--from {start}": start not in (None, "start", "end"),
+        "--from POSITION": start not in (None, "start", "end"),
         "--grep": text is not None,
         "--ignore-case": ignores_case,
         "-p": bool(partition),
@@ -210,14 +206,7 @@ def consume(
         "--mask": mask is not None,
         "--strict": bool(strict),
     }
-    check_conflicts(
-        is_given,
-        command=command,
-        group=shell_quote(group or "GROUP"),
-        share=shell_quote(share or "GROUP"),
-        start=start or "",
-        text=shlex.quote(text or "TEXT"),
-    )
+    check_conflicts(is_given)
     default_level = Isolation.READ_UNCOMMITTED if mask is None else Isolation.READ_COMMITTED
     default_start = "end" if text is None else "start"
     position = position_parser.parse_position(default_start if start is None else start)

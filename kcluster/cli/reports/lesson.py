@@ -123,7 +123,9 @@ def run_lessons(cluster: str, lessons: Sequence[ValidatedLesson]) -> None:
     """Run one lesson after another, until the user quits."""
     file = progress.progress_path()
     course = LessonCourse(lessons, progress.load_progress(file))
-    question = "\nEnter begins the next lesson, a number that lesson, and q ends the course."
+    question = (
+        "\nEnter begins the next unfinished lesson, a number that lesson, and q ends the course."
+    )
     with CourseSession(cluster, course) as session, suppress(CourseQuit):
         dialog = LessonDialog(session)
         number = 0
