@@ -121,4 +121,5 @@ def test_below_run_it_joins_that_cluster_and_leaves_it_running() -> None:
     result = kcluster(
         "run", "-n", "1", "--name", "joined", "--", "sh", "-c", script, "sh", *program(), *UP
     )
+    assert result.returncode == 0, result.stderr
     assert [json.loads(line)["name"] for line in result.stdout.splitlines()] == ["joined"] * 2

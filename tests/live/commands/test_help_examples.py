@@ -412,11 +412,17 @@ def test_chaos(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     shell.example("kcluster chaos ls", "kill-leader")
     shell.example("kcluster chaos show split > my-split.toml", "^$")
     shell.run("kcluster chaos show my-split.toml", "fault link")
+    # The last of the scenario's four faults is for Metadata.
+    shell.write_program(
+        "my-service",
+        "kcluster topic create orders -p 3\n"
+        "until kcluster fault ls | grep Metadata; do kcluster produce orders tea; done",
+    )
+    shell.example("kcluster chaos run flaky-answers --min-faults 4 -- ./my-service --once", "lost")
     shell.write_program(
         "my-service",
         "kcluster topic create orders -p 3; seq 2000 | kcluster produce orders --rate 400",
     )
-    shell.example("kcluster chaos run flaky-answers --min-faults 4 -- ./my-service --once", "lost")
     shell.example("kcluster chaos run kill-leader --like-kafka 4.3 -- ./my-service", "lost")
     shell.example("kcluster chaos run split --duration 1m --seed 7", "lost", {"1m": "4s"})
     monkeypatch.setenv("KCLUSTER_CHAOS_RUN_DURATION", "4s")

@@ -441,9 +441,12 @@ def test_a_tui_that_is_opened_long_after_a_kill_agrees_with_status_and_the_journ
     # These partitions cause many events after those of the kill.
     ok("topic", "create", f"{seen}x", "-p", "300", "-r", "2", "-c", "live")
     ok("topic", "delete", f"{seen}x", "-c", "live")
-    journal = list(read_events(cluster_directory("live") / "logs"))
-    kill = [event for event in journal if event.event == "Signalled"][-1]
-    assert journal[-1].seq - kill.seq > EVENTS_BEFORE
+    logs = cluster_directory("live") / "logs"
+    kill = [event for event in read_events(logs) if event.event == "Signalled"][-1]
+    wait_until(
+        lambda: list(read_events(logs))[-1].seq - kill.seq > EVENTS_BEFORE,
+        "the journal has more events after the kill than a TUI begins with",
+    )
     status = json.loads(kcluster("status", "-o", "json", "-c", "live").stdout)
     [partition] = [partition for partition in status["partitions"] if partition["topic"] == seen]
     [leader] = [replica for replica in partition["replicas"] if replica["role"] == "leader"]
