@@ -38,7 +38,7 @@ def open_connection(
             f"cannot connect to {format_address(*address)}",
             error.strerror or str(error),
             "kcluster status, or kcluster up",
-        ) from None
+        ).suggesting_start() from None
     opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     opened.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SOCKET_BUFFER_BYTES)
     opened.settimeout(timeout_s)
