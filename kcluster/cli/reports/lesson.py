@@ -124,7 +124,7 @@ def run_lessons(cluster: str, lessons: Sequence[ValidatedLesson]) -> None:
     file = progress.progress_path()
     course = LessonCourse(lessons, progress.load_progress(file))
     question = (
-        "\nEnter begins the next unfinished lesson, a number that lesson, and q ends the course."
+        "\nPress Enter for the next unfinished lesson, type a lesson's number, or type q to quit."
     )
     with CourseSession(cluster, course) as session, suppress(CourseQuit):
         dialog = LessonDialog(session)
