@@ -139,7 +139,7 @@ def test_a_lesson_can_be_done_as_plain_text(
             run,
             run,
             ("Enter shows", "\n"),
-            ("q ends", "q\n"),
+            ("type q to quit", "q\n"),
         ):
             matching_line = next(line for line in process.stdout if words in line)
             assert matching_line
