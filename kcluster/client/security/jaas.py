@@ -23,7 +23,7 @@ WITH_PASSWORD: Final = {
 _WORD: Final = re.compile(r"[A-Za-z_$\xa0-\U0010ffff][0-9A-Za-z_$.\xa0-\U0010ffff-]*")
 """The words that Java accepts without quotes."""
 _TOKEN: Final = re.compile(
-    r"""\s+ | /\*.*?\*/ | /[^\n]*                     # between tokens; each / begins a comment
+    r"""\s+ | /\*.*?(?:\*/|\Z) | /[^\n]*              # between tokens; each / begins a comment
     | "(?P<double>(?:\\.|[^"\\\n])*)" | '(?P<single>(?:\\.|[^'\\\n])*)'
     | (?P<mark>[;=]) | (?P<word>[^\s;="'/]+)""",
     re.VERBOSE | re.DOTALL,

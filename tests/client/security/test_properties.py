@@ -188,3 +188,10 @@ def test_the_values_of_jaas_may_have_quotes_comments_and_escapes() -> None:
         'a.B /* no */ REQUIRED one=\'x;"=/\' two="\\101\\n\\q" three=4; // no', print
     )
     assert login == jaas.LoginModuleConfig("a.B", {"one": 'x;"=/', "two": "A\nq", "three": "4"})
+
+
+def test_a_comment_of_jaas_that_is_not_closed_takes_the_rest_of_the_text() -> None:
+    """Java's StreamTokenizer ends there too."""
+    assert jaas.parse("a.B required; /* no\nmore", print) == jaas.LoginModuleConfig("a.B", {})
+    with pytest.raises(ValueError, match="does not end with a semicolon"):
+        jaas.parse("a.B required /* no\none=1;", print)
