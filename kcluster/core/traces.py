@@ -7,10 +7,11 @@ They are stored and sent by the names of their classes and fields, so these must
 
 # Annotations are not postponed here: msgspec would compile each of them when a process starts.
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, Self
 
 import msgspec
 
+from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import duration_text
 
 
@@ -359,12 +360,16 @@ class Warned(Trace, frozen=True, repr_omit_defaults=True):
     kind: str = ""
     """One of `WarningKind`; empty when no code has to recognise the warning."""
     of_topic: str = ""
-    """With `of_partition`, the partition of a damaged log, or of committed records that were kept
-    or truncated. Empty for other warnings."""
+    """With `of_partition`, the partition that the warning is about; otherwise empty."""
     of_partition: int = -1
     first_offset: int = -1
-    """With `last_offset`, the offsets of these committed records; otherwise -1."""
+    """With `last_offset`, the committed records that were kept or truncated; otherwise -1."""
     last_offset: int = -1
+
+    @classmethod
+    def about(cls, tp: TopicPartition, text: str, kind: str = "") -> Self:
+        """Return a warning about one partition."""
+        return cls(text, kind, of_topic=tp.topic, of_partition=tp.partition)
 
 
 # --- groups -------------------------------------------------------------------------------

@@ -1,12 +1,14 @@
-"""`kcluster events` says when the journal has lost events that would belong to its output."""
+"""Which events belong to the output of `kcluster events`, and its note when some are gone."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from kcluster.cli.commands import events
+from kcluster.core.traces import WarningKind
 from kcluster.observe.local_time import format_local_time
 from kcluster.processes.datadir.journal import Journal
 from tests.support.processes.events import event, of_partition
@@ -32,3 +34,18 @@ def test_lost_events_are_noted_only_when_they_were_asked_for(
     event_filter = events._parse_filter(tmp_path, "", types, [], None)
     events._warn_of_lost_events(tmp_path, event_filter, since_ms)
     assert capsys.readouterr().err == note
+
+
+@pytest.mark.parametrize("name", ["orders", "orders-2", "orders-1", "other"])
+@pytest.mark.parametrize(
+    "fields",
+    [{"of_topic": "orders", "of_partition": 2}, {"kind": WarningKind.COMMITTED_TRUNCATED}],
+    ids=["today", "old journal"],
+)
+def test_a_warning_about_a_partition_is_among_its_events(name: str, fields: dict) -> None:
+    text = "orders-2: lost the committed records from offset 6 to 9, which leader 1 lacked"
+    warning = msgspec.structs.replace(
+        event(1, text), type="warning", event="Warned", fields={"text": text} | fields
+    )
+    event_filter = events.EventFilter(frozenset(), name, None, frozenset(), 0)
+    assert event_filter.matches(warning) == (name in ("orders", "orders-2"))

@@ -23,7 +23,9 @@ from kcluster.cli.framework.options import (
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.signal_handlers import interrupt_on_termination
 from kcluster.cli.framework.traits import traits
+from kcluster.core.traces import Warned
 from kcluster.errors import InvalidInput, NotRunning
+from kcluster.observe.event_traces import trace_of
 from kcluster.observe.files.partition_names import is_topic_name
 from kcluster.observe.local_time import format_local_time
 from kcluster.wire.bus.events import (
@@ -69,10 +71,19 @@ class EventFilter(NamedTuple):
         )
 
     def _is_about_name(self, event: ClusterEvent) -> bool:
-        if event.topic == self.name:
+        topic, partition = _topic_and_partition(event)
+        if topic == self.name:
             return self.is_topic is not False
-        is_partition = event.partition >= 0 and f"{event.topic}-{event.partition}" == self.name
+        is_partition = partition >= 0 and f"{topic}-{partition}" == self.name
         return is_partition and not self.is_topic
+
+
+def _topic_and_partition(event: ClusterEvent) -> tuple[str, int]:
+    """Return what an event is about. A warning has that in fields of its own."""
+    trace = trace_of(event) if event.type == "warning" else None
+    if isinstance(trace, Warned):
+        return trace.of_topic, trace.of_partition
+    return event.topic, event.partition
 
 
 @app.command()

@@ -721,4 +721,4 @@ class BrokerCore:
 
 def _warn_refused_records(replica: Replica, turn: Turn, cause: str) -> None:
     text = f"{replica.tp}: refused records from its leader: {cause}"
-    turn.trace(traces.Warned(text, traces.WarningKind.RECORDS_REFUSED))
+    turn.trace(traces.Warned.about(replica.tp, text, traces.WarningKind.RECORDS_REFUSED))

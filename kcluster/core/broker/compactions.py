@@ -263,7 +263,7 @@ class Compactions:
         self.failures += 1
         self._check_after_backoff(turn)
         self._passed_over[replica.tp] = turn.now_ms + FAILURE_PAUSE * self._backoff_ms
-        turn.trace(traces.Warned(f"{replica.tp} was not compacted: {why}"))
+        turn.trace(traces.Warned.about(replica.tp, f"{replica.tp} was not compacted: {why}"))
 
     # --- within a turn ----------------------------------------------------------------------
 

@@ -173,9 +173,7 @@ class LocalReplicas(msgspec.Struct, eq=False):
         self._add_notice(turn, traces.Warned(text, kind))
 
     def _report_damage(self, turn: Turn, tp: TopicPartition, text: str) -> None:
-        kind = traces.WarningKind.LOG_DAMAGED
-        warning = traces.Warned(text, kind, of_topic=tp.topic, of_partition=tp.partition)
-        self._add_notice(turn, warning)
+        self._add_notice(turn, traces.Warned.about(tp, text, traces.WarningKind.LOG_DAMAGED))
 
     def _add_notice(self, turn: Turn, warning: traces.Warned) -> None:
         turn.trace(warning)
@@ -236,7 +234,8 @@ class LocalReplicas(msgspec.Struct, eq=False):
                     f"{replica.tp} is from another cluster or from before a snapshot was restored, "
                     "so it is copied again if another replica can lead"
                 )
-                self.report_disk_problem(turn, text, traces.WarningKind.OLD_FILES)
+                warning = traces.Warned.about(replica.tp, text, traces.WarningKind.OLD_FILES)
+                self._add_notice(turn, warning)
             log.history = image.history
             if (has_old_files or is_other_history) and not replica.offline:
                 log.needs_copy = True

@@ -209,7 +209,7 @@ class ReplicaRoles(msgspec.Struct, eq=False, kw_only=True):
                 self._open_waiting_streams((topic_id, tp.partition), turn)
             else:
                 text = f"{tp} cannot be created: an old directory could not be renamed"
-                turn.trace(traces.Warned(text))
+                turn.trace(traces.Warned.about(tp, text))
 
     def end_role(self, replica: Replica, turn: Turn) -> None:
         """End the replica's role as a leader or follower."""

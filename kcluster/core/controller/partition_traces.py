@@ -44,4 +44,4 @@ def partition_traces(
     if outcome.elected_from:
         yield Elected(*tp, before.leader, leader, leader_epoch, outcome.elected_from, cause)
     if outcome.elected_from in ("unclean", "lossy"):
-        yield Warned(f"{tp}: broker {leader} leads although records may be missing")
+        yield Warned.about(tp, f"{tp}: broker {leader} leads although records may be missing")

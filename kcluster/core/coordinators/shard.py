@@ -211,7 +211,8 @@ class Shard(ABC):
         self._loading = None
         self.discard_state(turn)
         summary = f"the state in {self.log.tp} cannot be loaded"
-        turn.trace(traces.Warned(f"{summary}, so its requests are refused: {problem}"))
+        text = f"{summary}, so its requests are refused: {problem}"
+        turn.trace(traces.Warned.about(self.log.tp, text))
         self._serve_waiting(turn)
 
     def close(self, turn: Turn) -> None:

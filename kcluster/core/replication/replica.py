@@ -135,9 +135,8 @@ class Replica(msgspec.Struct, eq=False):
             # INV-13: this log already has this epoch, so an earlier incarnation of this broker led
             # it, and may have assigned offsets to records that it has lost since.
             summary = f"{self.tp}: this broker does not lead in epoch {state.leader_epoch}"
-            turn.trace(
-                traces.Warned(f"{summary}, because its log already has records of that epoch")
-            )
+            text = f"{summary}, because its log already has records of that epoch"
+            turn.trace(traces.Warned.about(self.tp, text))
             return
         if log.has_lost_start:
             accept_missing_first_segments(log)
