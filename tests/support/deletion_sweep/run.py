@@ -17,6 +17,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kcluster.basics import clock
+from kcluster.processes.network import ports
+from kcluster.world import platform
 from tests.server_logs import LOG_LINKS_VARIABLE
 from tests.support import commands, forked_python
 from tests.support.deletion_sweep import cases
@@ -97,6 +99,15 @@ def _enter_home(home: Path) -> None:
     os.chdir(home / "work")
 
 
+def _hide_other_port_reservations() -> None:
+    """With macOS imitated, files reserve the ports, and a network namespace does not separate them.
+    Another test's cluster could otherwise reserve the ports of ours while it is stopped."""
+    if not platform.IS_LINUX:
+        directory = Path(ports.CLAIMS.format(uid=os.getuid()))
+        directory.mkdir(mode=0o700, exist_ok=True)
+        subprocess.run(["mount", "-t", "tmpfs", "tmpfs", directory], check=True)
+
+
 def _run_case(line: str, limit_s: int, setting: Setting, home: Path) -> tuple[int | None, str]:
     cases.write_files(Path())
     code_file = home / "exit-code"
@@ -126,6 +137,7 @@ def _run_case(line: str, limit_s: int, setting: Setting, home: Path) -> tuple[in
 
 def _run_cases(setting: Setting, lines: list[str], home: Path) -> dict[str, Outcome]:
     _enter_home(home)
+    _hide_other_port_reservations()
     cluster = LastingCluster(setting.cluster, home / "owner")
     outcomes = {}
     for line in lines:
