@@ -12,7 +12,7 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
 from kcluster.core.broker.connections import Call
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.core.turn import Event, MessageReceived, Timer
+from kcluster.core.turn import Event, MessageReceived, SyncCompleted, Timer
 from kcluster.guarantee_checks.elections import ControllerChecker
 from kcluster.guarantee_checks.history import OK, ClientHistory
 from kcluster.guarantee_checks.observations import InvariantViolated
@@ -20,6 +20,7 @@ from kcluster.sim.clients.admin import create_topic, delete_records
 from kcluster.sim.clients.sim_client import SimClient, SimProducer
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.mutants.catalog import ALL_MUTANTS
+from kcluster.sim.process import SimProcess
 from kcluster.sim.state_checks.cluster_observer import ClusterObserver
 from kcluster.sim.state_checks.turn_checks import (
     TurnChecks,
@@ -263,3 +264,40 @@ def test_records_are_committed_in_the_turn_in_which_their_leader_fails() -> None
         ).committed_end
         == 1
     )
+
+
+def test_a_sync_from_before_a_truncation_covers_the_bytes_that_remain() -> None:
+    """Seed 166: such a sync has stored more bytes than the file has."""
+    cluster, _, client, leader = led(**{"flush.messages": "1"})
+    sends(client)
+    log = leader.core.replicas[ORDERS].log
+    cluster.run_until(lambda: log.flushed_end == 1, 1000, "the record is synced")
+    checks = TurnChecks(cluster, ControllerChecker())
+    path = log.chain.active.path
+    file = leader.disk.files[path]
+    synced = [SyncCompleted(path=path, token=0, errno=0)]
+    file.sync(bytes(file.data) + b"truncated")
+    checks.check_broker(leader, leader.core, synced)
+    for content in (file.data[:-1], bytes(len(file.data))):
+        file.sync(bytes(content))
+        with pytest.raises(InvariantViolated, match="a sync covers what was written"):
+            checks.check_broker(leader, leader.core, synced)
+
+
+def test_a_leader_may_write_and_commit_a_record_in_the_turn_in_which_its_log_fails() -> None:
+    """Seed 759: the leader's log was shorter when it was last observed."""
+    cluster, observer, client, _ = led()
+    tp = TopicPartition("alone", 0)
+    client.run_task(create_topic(client, tp.topic, 1, 1, configs={}))
+    cluster.run_until(lambda: not client.running, 10_000, "the topic is created")
+    leader = cluster.processes[observer._states[tp].leader]
+    replica = leader.core.replicas[tp]
+
+    def fail_after_commit(process: SimProcess, events: list[Event]) -> None:
+        if replica.log.high_watermark:
+            replica.offline = "a later write has failed"
+
+    cluster.watchers.insert(0, fail_after_commit)
+    client.run_task(SimProducer(client, tp, is_idempotent=False, limit=1).produce_loop())
+    cluster.run_until(lambda: bool(replica.offline), 1000, "the log fails")
+    assert observer.invariant_checker.find_partition(tp, replica.topic_id).committed_end == 1

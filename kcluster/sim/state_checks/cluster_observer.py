@@ -158,15 +158,15 @@ class ClusterObserver:
             if observed is None:
                 # The log has gone offline in this turn, so its last state was not checked.
                 before = self._replicas.pop(key, None)
+                self.invariant_checker.get_or_add_partition(
+                    bytes(replica.topic_id), tp
+                ).replicas.pop(id, None)
                 if before is not None and before.is_leader:
                     # But followers and clients may have got its new high watermark before that.
                     last = replace(before, high_watermark=replica.log.high_watermark)
                     self.invariant_checker.on_leader_log_failed(
                         last, batch_reader(replica.log, last)
                     )
-                self.invariant_checker.get_or_add_partition(
-                    bytes(replica.topic_id), tp
-                ).replicas.pop(id, None)
                 if before is not None and replica.offline:
                     # But a consumer may have got its new log start offset: as in Kafka, consumers
                     # see a log start offset before it is on disk.

@@ -146,16 +146,17 @@ class TurnChecks:
             return
         log = replica.log
         active = replica.log.chain.active
+        if path != active.path or log.flushed_end < active.end_offset:
+            return
+        # After a truncation, a sync that began before it has stored more than the file has.
+        synced = file.synced or b""
         require(
-            path != active.path
-            or log.flushed_end < active.end_offset
-            or file.stable >= active.written_size,
+            synced.startswith(file.data[: active.written_size]),
             "INV-18",
             "a sync covers what was written before it began",
             lambda: (
-                f"{replica.tp} on broker {process.id}: {file.stable} of "
-                f"{active.written_size} bytes are durable, but the log counts all records up to "
-                f"{log.flushed_end}"
+                f"{replica.tp} on broker {process.id}: not all of its {active.written_size} bytes "
+                f"are durable, but the log counts all records up to {log.flushed_end}"
             ),
         )
 
