@@ -284,6 +284,18 @@ def test_a_sync_from_before_a_truncation_covers_the_bytes_that_remain() -> None:
             checks.check_broker(leader, leader.core, synced)
 
 
+def test_a_synced_file_must_not_be_shorter_than_its_log_says() -> None:
+    cluster, _, client, leader = led(**{"flush.messages": "1"})
+    sends(client)
+    log = leader.core.replicas[ORDERS].log
+    cluster.run_until(lambda: log.flushed_end == 1, 1000, "the record is synced")
+    checks = TurnChecks(cluster, ControllerChecker())
+    path = log.chain.active.path
+    leader.disk.write_durably(path, bytes(leader.disk.files[path].data[:-1]))
+    with pytest.raises(InvariantViolated, match="a sync covers what was written"):
+        checks.check_broker(leader, leader.core, [SyncCompleted(path=path, token=0, errno=0)])
+
+
 def test_a_leader_may_write_and_commit_a_record_in_the_turn_in_which_its_log_fails() -> None:
     """Seed 759: the leader's log was shorter when it was last observed."""
     cluster, observer, client, _ = led()

@@ -150,8 +150,9 @@ class TurnChecks:
             return
         # After a truncation, a sync that began before it has stored more than the file has.
         synced = file.synced or b""
+        written = file.data[: active.written_size]
         require(
-            synced.startswith(file.data[: active.written_size]),
+            len(written) == active.written_size and synced.startswith(written),
             "INV-18",
             "a sync covers what was written before it began",
             lambda: (
