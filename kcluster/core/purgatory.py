@@ -118,13 +118,16 @@ class Deadlines:
             del bucket[waiter]
             self.count -= 1
 
-    def postpone_near_deadlines(self, turn: Turn, min_wait_ms: int) -> None:
-        """Move all deadlines within the next `min_wait_ms` to `min_wait_ms` from now."""
+    def postpone_near_deadlines(
+        self, turn: Turn, min_wait_ms: int, may_postpone: Callable[[Waiter], bool] = lambda _: True
+    ) -> None:
+        """Move the deadlines within the next `min_wait_ms` to `min_wait_ms` from now, if
+        `may_postpone` agrees. It is called once for each of their waiters."""
         until_ms = turn.now_ms + min_wait_ms
         early = [(due_ms, bucket) for due_ms, bucket in self._buckets.items() if due_ms < until_ms]
         for due_ms, bucket in early:
             for waiter, deadline_ms in list(bucket.items()):
-                if deadline_ms < until_ms and waiter.due_ms == due_ms:
+                if deadline_ms < until_ms and waiter.due_ms == due_ms and may_postpone(waiter):
                     del bucket[waiter]
                     self._add_to_bucket(turn, until_ms, waiter)
 

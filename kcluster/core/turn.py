@@ -16,8 +16,9 @@ appends to one file share one `Append`, so each log is written with one pwritev 
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 import msgspec
 
@@ -25,6 +26,14 @@ from kcluster.core.cluster_clock import REAL_TIME, ClusterClock
 from kcluster.wire.bus.servers import Message
 
 Buffer = bytes | bytearray | memoryview
+
+LONG_TURN_MS: Final = 50
+"""A turn that takes this long counts as a wait of its process, usually for the disk."""
+
+EXCUSED_WAITS: Final = 5
+"""How many waits of a broker do not count against a follower or a group member. The broker needs up
+to three turns to send something, and to act on the response. Without a limit, a broker whose disk
+stays slow would never notice that a follower or a member has gone."""
 
 
 # --- events -------------------------------------------------------------------------------
@@ -255,8 +264,8 @@ class Turn:
     all turns."""
 
     __slots__ = (
-        "appends", "before_writes", "clock", "closes", "disk", "now_ms", "replies", "sends",
-        "timers", "traces", "wall_ms",
+        "appends", "before_writes", "clock", "closes", "disk", "long_turns", "now_ms", "replies",
+        "sends", "timers", "traces", "wall_ms",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -267,6 +276,8 @@ class Turn:
         self.clock = REAL_TIME
         """The cluster's clock, which says how `wall_ms` differs from the real time. It is kept for
         later turns."""
+        self.long_turns: deque[tuple[int, int]] = deque(maxlen=EXCUSED_WAITS)
+        """The beginning and the end of the last long turns, the newest first."""
         self.disk: list[DiskOperation] = []
         self.appends: dict[str, Append] = {}
         """The last append to each file, among the appends with which `disk` ends. One turn may
@@ -290,6 +301,15 @@ class Turn:
         """Use `clock` as the cluster's clock from now on, and update `wall_ms` to what it shows."""
         self.wall_ms = self.real_ms + clock.ahead_ms
         self.clock = clock
+
+    def add_own_waits(self, limit_ms: int) -> int:
+        """Return a time limit that ends now, extended by the last long turns within it. The process
+        could neither send nor receive during them."""
+        for begin_ms, end_ms in self.long_turns:
+            if end_ms <= self.now_ms - limit_ms:
+                break
+            limit_ms += end_ms - begin_ms
+        return limit_ms
 
     def append_to_file(
         self, path: str, position: int, owner: AppendOwner, buffer: Buffer
@@ -463,6 +483,9 @@ def run_turn(core: StateMachine, events: Sequence[Event], turn: Turn, world: Wor
     if turn.timers:
         world.schedule(turn.timers)
         turn.timers.clear()
+    end_ms, _ = world.clock()
+    if end_ms - turn.now_ms >= LONG_TURN_MS:
+        turn.long_turns.appendleft((turn.now_ms, end_ms))
     world.release_buffers()
 
 

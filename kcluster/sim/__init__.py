@@ -17,6 +17,7 @@ What happens in it
                                 inject general faults, disk faults, deleted and old files, and
                                 faults aimed at leaders and followers
     old_leader, unclean_elections   short runs on a separate cluster, which may lose records
+    liveness_phase              a last phase in which one disk stays slow
     state_checks/               what is checked during a run, and at its end
 
 Runs

@@ -260,11 +260,6 @@ class SimCluster:
         self.processes[id].pause()
         self.broadcast_process_states()
 
-    def wait_for_disk(self, id: int) -> None:
-        """Let a broker wait for its disk until `resume`."""
-        self.log_fault(f"broker {id} waits for its disk")
-        self.processes[id].wait_for_disk()
-
     def resume(self, id: int) -> None:
         self.log_line(f"resume {process_label(id)}")
         self.processes[id].resume()
@@ -278,6 +273,13 @@ class SimCluster:
         process.sync_us = sync_us
         if process.world is not None:
             process.world.sync_us = sync_us or self.sync_us
+
+    def set_write_delay(self, id: int, delay_us: int) -> None:
+        """Set how long a broker's event loop blocks in each turn that writes. 0 ends the fault."""
+        process = self.processes[id]
+        if delay_us != process.write_delay_us:
+            self.log_fault(f"disk of {process_label(id)}: writes block for {delay_us} us")
+        process.write_delay_us = delay_us
 
     def set_clock_skew(self, id: int, skew_ms: int) -> None:
         """Set how far the wall clock of a process is ahead of the true time."""
@@ -501,10 +503,12 @@ class SimConnections:
         for client, connection, frame in left:
             client.on_response_sent(connection, frame)
 
-    def reply(self, connection: int, frame: bytes) -> None:
+    def reply(self, connection: int, frame: bytes, after_us: int = 0) -> None:
         client_connection = self._open.get(connection)
         if client_connection is None:
             return
+        leaves_us = self._cluster.scheduler.now_us + after_us
+        client_connection.to_client_us = max(client_connection.to_client_us, leaves_us)
         self._left.append((client_connection.client, connection, frame))
 
         def deliver_response() -> None:

@@ -28,12 +28,13 @@ ON_DISKS: Final = {
     "failed fsync": "the next fsync fails with EIO",
     "failed roll": "the first write to the next segment fails",
     "failed operation": "a rename, truncation, deletion or checkpoint fails with EIO",
-    "slow disk": "every fsync takes long",
+    "slow disk": "every fsync takes long, and writes may block a broker's event loop",
     CORRUPT: "a file of a stopped broker is damaged, cut short, emptied or deleted",
 }
 
 OPERATIONS: Final[tuple[Operation, ...]] = ("replace", "truncate", "rename", "delete")
 SLOW_SYNC_US: Final = (100_000, 1_500_000)
+SLOW_WRITE_US: Final = (20_000, 200_000, 1_000_000, 2_500_000)
 GARBLED_BYTES_MAX: Final = SECTOR_BYTES
 
 

@@ -84,6 +84,7 @@ class SimFaultInjector:
         pause_ms: tuple[int, int] | None = None,
         victims: int = 1,
         anyone_loses_power: bool = False,
+        has_blocking_writes: bool = True,
         skipped: Container[int] = (),
     ) -> None:
         """Prepare to inject faults of `kinds`, which contains each kind as often as its weight.
@@ -92,6 +93,7 @@ class SimFaultInjector:
         self.cluster = cluster
         self.kinds = tuple(kinds)
         self.anyone_loses_power = anyone_loses_power
+        self.has_blocking_writes = has_blocking_writes
         self.random = cluster.named_random("faults")
         self.pause_ms = pause_ms or self.random.choice([(100, 1500), (100, 1500), (10, 300)])
         self.victims = sorted(self.random.sample(cluster.broker_ids, victims))
@@ -285,6 +287,9 @@ class SimFaultInjector:
         id = self._pick_broker_or_controller(random, id)
         self.cluster.set_fsync_latency(id, disk_faults.SLOW_SYNC_US)
         self._schedule(duration_ms, lambda: self.cluster.set_fsync_latency(id, None))
+        if id != COORDINATOR and self.has_blocking_writes:
+            self.cluster.set_write_delay(id, random.choice(disk_faults.SLOW_WRITE_US))
+            self._schedule(duration_ms, lambda: self.cluster.set_write_delay(id, 0))
 
     def _fail_next_operation(self, id: int, operation: Operation, duration_ms: int) -> None:
         """Make the next operation of a kind fail, whatever its file is."""
@@ -336,6 +341,7 @@ class SimFaultInjector:
                 process.world.kill_at = -1
             process.disk.clear_faults()
             cluster.set_fsync_latency(id, None)
+            cluster.set_write_delay(id, 0)
             cluster.set_clock_skew(id, 0)
             cluster.resume(id)
             cluster.start(id)

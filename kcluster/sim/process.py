@@ -3,8 +3,8 @@
     stopped --start--> running <--pause, resume--> paused        kill: from both to stopped
 
 Everything that arrives waits in the inbox. The next turn handles all of it, as in the real loop. A
-paused process keeps its inbox. After a pause longer than a session timeout, it first gets the event
-`ProcessStalled`.
+process that is paused, or waits for its disk, keeps its inbox. If that takes longer than a session
+timeout, it first gets the event `ProcessStalled`.
 """
 
 from __future__ import annotations
@@ -91,6 +91,8 @@ class SimProcess:
     world: SimWorld | None = None
     sync_us: tuple[int, int] | None = None
     """How long an fsync takes; None for the default of the cluster."""
+    write_delay_us: int = 0
+    """How long the writes of a turn block the process, which must be a broker."""
     wall_skew_ms: int = 0
     was_damaged: bool = False
     """Whether files were damaged while the process did not run."""
@@ -104,9 +106,8 @@ class SimProcess:
     asked_since_gap: set[RequestId] = field(default_factory=set)
     """The requests that arrived since the last pause longer than a session."""
     paused_us: int = 0
-    """When the last pause began."""
-    _waits: int = 0
-    """This number changes whenever a wait for the disk begins or ends."""
+    """When the last pause or wait for the disk began."""
+    _is_waiting_for_disk: bool = False
     _started_us: int = 0
     _turn: Turn = field(default_factory=Turn)
     _is_armed: bool = False
@@ -133,6 +134,7 @@ class SimProcess:
         self._turn = Turn()
         self._is_armed = False
         self._is_first = True
+        self._is_waiting_for_disk = False
         self.died_in_turn = False
 
     def schedule_first_turn(self) -> None:
@@ -149,7 +151,7 @@ class SimProcess:
         self._schedule_turn()
 
     def _schedule_turn(self) -> None:
-        if self._is_armed or self.state == PAUSED or not self.inbox:
+        if self._is_armed or self._is_loop_stopped or not self.inbox:
             return
         assert self.world is not None
         self._is_armed = True
@@ -160,16 +162,21 @@ class SimProcess:
         if incarnation != self.incarnation or not self.is_alive:
             return
         self._is_armed = False
-        if self.state == PAUSED:
+        if self._is_loop_stopped:
             return
         arrivals = self.inbox
         self.inbox = []
         events = [event for event in map(self._to_event, arrivals) if event is not None]
         if self._is_first:
-            # The first turn has no events: the state machine opens its logs and sends messages.
+            # The first turn has no events: the state machine opens its logs and sends messages. A
+            # real process learns of the faults of its disk only after this turn.
             self._is_first = False
             self.handle_events([])
+        if isinstance(self.core, BrokerCore):
+            events = self.core.confirmation_wait.select_events(events)
         if events and self.is_alive:
+            assert self.world is not None
+            self.world.write_delay_us = self.write_delay_us
             self.handle_events(events)
 
     def _to_event(self, arrival: Arrival) -> Event | None:
@@ -203,39 +210,55 @@ class SimProcess:
         # The minimal state machines of tests never exit by themselves.
         if isinstance(self.core, BrokerCore | ControllerCore) and self.core.has_stopped:
             self.ended(self, STOPPED, "")
+        elif self.world.blocked_us:
+            self.wait_for_disk(self.world.blocked_us)
+            self.world.blocked_us = 0
 
     def pause(self) -> None:
         if self.state in (STARTING, RUNNING):
+            self._stop_loop()
             self.state = PAUSED
-            self.paused_us = self.scheduler.now_us
 
-    def wait_for_disk(self) -> None:
-        """Stop the event loop of a broker until `resume`, as a disk does that stands still. Unlike
-        in a pause, the thread for heartbeats goes on."""
-        if self.state != RUNNING:
-            return
-        self.pause()
-        self._waits += 1
-        wait = self._waits
+    def resume(self) -> None:
+        if self.state == PAUSED:
+            self.state = RUNNING
+            self._continue_loop()
+
+    def wait_for_disk(self, duration_us: int) -> None:
+        """Stop the event loop of a broker for this time, as a write to a slow disk does. Unlike in
+        a pause, the thread for heartbeats goes on."""
+        self._stop_loop()
+        self._is_waiting_for_disk = True
         incarnation = self.incarnation
         broker = self.broker
 
-        def send_while_waiting() -> None:
-            if (self.state, self.incarnation, self._waits) != (PAUSED, incarnation, wait):
-                return
-            assert self.world is not None
-            source = self.id, incarnation
-            target = COORDINATOR, self.world.known_incarnations.get(COORDINATOR, 0)
-            self.world.network.send(source, target, StillRunning(broker.epoch), ())
-            self.scheduler.call_later(broker.channel.heartbeat_ms * MS, send_while_waiting)
+        def send_from_thread() -> None:
+            if self.incarnation == incarnation and self.state in (STARTING, RUNNING):
+                assert self.world is not None
+                target = COORDINATOR, self.world.known_incarnations.get(COORDINATOR, 0)
+                message = StillRunning(broker.epoch)
+                self.world.network.send((self.id, incarnation), target, message, ())
 
-        self.scheduler.call_later(broker.channel.heartbeat_ms * MS, send_while_waiting)
+        def end_wait() -> None:
+            if self.incarnation == incarnation and self.is_alive:
+                self._is_waiting_for_disk = False
+                self._continue_loop()
 
-    def resume(self) -> None:
-        if self.state != PAUSED:
+        for after_us in range(0, duration_us, broker.channel.heartbeat_ms * MS):
+            self.scheduler.call_later(after_us, send_from_thread)
+        self.scheduler.call_later(duration_us, end_wait)
+
+    @property
+    def _is_loop_stopped(self) -> bool:
+        return self.state == PAUSED or self._is_waiting_for_disk
+
+    def _stop_loop(self) -> None:
+        if not self._is_loop_stopped:
+            self.paused_us = self.scheduler.now_us
+
+    def _continue_loop(self) -> None:
+        if self._is_loop_stopped:
             return
-        self._waits += 1
-        self.state = RUNNING
         gap_ms = (self.scheduler.now_us - self.paused_us) // MS
         if gap_ms > self.session_timeout_ms:
             self.inbox.insert(0, ProcessStalled(gap_ms))

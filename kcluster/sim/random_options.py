@@ -74,6 +74,8 @@ RISKY_CANCEL_SEEDS: Final = 0.3
 cancellations need two brokers without a replica."""
 FILE_FAULT_SEEDS: Final = 0.3
 """The fraction of seeds with deleted and old files, among those in which a broker may lose data."""
+LIVENESS_SEEDS: Final = 0.3
+"""The fraction of seeds that end with a disk that stays slow (`liveness_phase`)."""
 OLD_LEADER: Final = "an old leader"
 UNCLEAN_ELECTIONS: Final = "unclean elections"
 LOSS_RUNS: Final = (OLD_LEADER, UNCLEAN_ELECTIONS, "", "", "")
@@ -131,6 +133,7 @@ class SimOptions:
     """Whether reassignments are cancelled while none of the original replicas runs."""
     loss_run: str
     """The run of `LOSS_RUNS` with which the simulation begins, on a cluster of its own."""
+    has_liveness_phase: bool
     snapshot_records: int
     """The number of metadata records between two snapshots; 0 for the controller's default."""
     settings: dict[str, str] = field(default_factory=dict)
@@ -168,6 +171,7 @@ class SimOptions:
             f"changes: {', '.join(self.changes)}" if self.changes else "",
             "risky cancellations" if self.has_risky_cancellations else "",
             f"first a run with {self.loss_run}" if self.loss_run else "",
+            "at last a disk that stays slow" if self.has_liveness_phase else "",
             f"a snapshot every {self.snapshot_records}" if self.snapshot_records else "",
             " ".join(changed),
         ]
@@ -266,6 +270,7 @@ def draw_options(seed: int) -> SimOptions:
         changes=changes,
         has_risky_cancellations=wants_risky_cancellations and brokers == 5,
         loss_run=seeded_random(seed, "loss run").choice(LOSS_RUNS),
+        has_liveness_phase=seeded_random(seed, "liveness phase").random() < LIVENESS_SEEDS,
         snapshot_records=choice.choice([0, 20, 100]),
         settings=settings,
     )

@@ -8,6 +8,7 @@
     converge       the cluster must recover in time: all partitions have a leader and a full ISR,
                    all replicas are equal, and consumers have reached the end
     verdict        the history of the clients must have no anomalies and no unexpected errors
+    liveness       in some seeds, one disk then stays slow, and the cluster has to make progress
 
 `kcluster sim --seed N --trace` runs one simulation and prints its journal. `options` draws the
 properties of a seed, and `rare_states` counts the rare states that it reaches.
@@ -51,6 +52,7 @@ from kcluster.sim.clients.writer import SimTopicWriter
 from kcluster.sim.cluster import SimCluster, StateMachineArguments, seeded_random
 from kcluster.sim.faults import SimFaultInjector
 from kcluster.sim.file_faults import ON_FILES
+from kcluster.sim.liveness_phase import LivenessPhase
 from kcluster.sim.old_leader import OldLeaderRun
 from kcluster.sim.random_options import SimOptions
 from kcluster.sim.scheduler import MS
@@ -118,14 +120,16 @@ class Simulation:
         streams_groups: int | None = None,
         session_consumers: int | None = None,
         loss_run: str | None = None,
+        has_liveness_phase: bool | None = None,
         skipped: Container[int] = frozenset(),
         is_for_mutant: bool = False,
     ) -> None:
         """Set up the cluster, clients, faults and checks of a seed. Arguments that are None are
         drawn from the seed. If only `groups` or only `consumer_groups` is given, there are no
         groups of the other protocol. `skipped` has the numbers of faults that are left out. With
-        `is_for_mutant`, the seed adds no silent kills, small credits, risky cancellations or old
-        files, because the seeds that are known to notice mutants were found without them."""
+        `is_for_mutant`, the seed adds no silent kills, small credits, risky cancellations, old
+        files or blocking writes, because the seeds that are known to notice mutants were found
+        without them."""
         self.seed = seed
         self.fault_ms = fault_ms
         options = drawing.draw_options(seed)
@@ -140,6 +144,8 @@ class Simulation:
             )
         if loss_run is not None:
             options = replace(options, loss_run=loss_run)
+        if has_liveness_phase is not None:
+            options = replace(options, has_liveness_phase=has_liveness_phase)
         self.options = options
         self._choice = seeded_random(seed, "load")
         self._rack_choice = seeded_random(seed, "racks of consumers")
@@ -178,6 +184,7 @@ class Simulation:
             pause_ms=options.pause_ms,
             victims=options.victims,
             anyone_loses_power=options.flushes,
+            has_blocking_writes=not is_for_mutant,
             skipped=skipped,
         )
         self.producers: list[SimClient] = []
@@ -319,6 +326,10 @@ class Simulation:
         # The network may have delivered an old request meanwhile, whose records are on their way.
         self._await_recovery()
         self._record_and_check_logs()
+        if self.options.has_liveness_phase:
+            for client in self.clients:
+                client.is_stopped = True
+            LivenessPhase(cluster, self._new_observed_client).run()
         return SimulationResult(
             seed=self.seed,
             options=self.options,

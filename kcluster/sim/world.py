@@ -3,6 +3,9 @@
 When the incarnation ends, its timers, syncs and replies end with it. To find more bugs, this world
 is stricter than the real one: it overwrites the frames of requests after their turn, and it can
 kill the process between any two operations of a turn.
+
+A turn takes no simulated time, unless it writes to a slow disk. The state machine then still runs
+to the end of the turn at once, but its messages and replies leave only when the delay is over.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ import errno
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from random import Random
 from typing import Protocol
 
@@ -49,8 +53,8 @@ class KilledInTurn(BaseException):
 class ResponseSink(Protocol):
     """The client connections of a simulated broker, to which it sends its responses."""
 
-    def reply(self, connection: int, frame: bytes) -> None:
-        """Send a reply. `frame` has no length prefix."""
+    def reply(self, connection: int, frame: bytes, after_us: int = 0) -> None:
+        """Send a reply after this time. `frame` has no length prefix."""
         ...
 
     def close(self, connection: int) -> None: ...
@@ -76,6 +80,10 @@ class SimWorld:
     """Called with each trace."""
     is_alive: bool = True
     sync_us: tuple[int, int] = (200, 3000)
+    write_delay_us: int = 0
+    """How long the writes of a turn block the process, all together."""
+    blocked_us: int = 0
+    """How long the current turn has blocked the process. The process resets this after the turn."""
     wall_skew_ms: int = 0
     """How far the process's wall clock is ahead of the true time."""
     known_incarnations: dict[int, int] = field(default_factory=dict)
@@ -94,12 +102,13 @@ class SimWorld:
     # --- World ----------------------------------------------------------------------------
 
     def clock(self) -> tuple[int, int]:
-        now_ms = self.scheduler.now_ms
+        now_ms = (self.scheduler.now_us + self.blocked_us) // MS
         return now_ms, WALL_START_MS + now_ms + self.wall_skew_ms
 
     def perform(self, operation: DiskOperation) -> int:
         self._count_operation_or_crash()
         if not isinstance(operation, Sync):
+            self.blocked_us = self.write_delay_us
             if not isinstance(operation, Append):
                 path = operation.source if isinstance(operation, Rename) else operation.path
                 self.changed.add(path.partition("/")[0])
@@ -119,7 +128,7 @@ class SimWorld:
 
     def _start_sync(self, sync: Sync) -> None:
         begun = [self.disk.begin_sync(path) for path in (*sync.beside, sync.path)]
-        delay_us = fast_randint(self.random, self.sync_us)
+        delay_us = self.blocked_us + fast_randint(self.random, self.sync_us)
         self.scheduler.call_later(delay_us, lambda: self._end_sync(sync, begun))
 
     def _end_sync(self, sync: Sync, begun: Sequence[PendingSync | int]) -> None:
@@ -142,7 +151,18 @@ class SimWorld:
         for send in sends:
             self._count_operation_or_crash()
             target = send.target, self.known_incarnations.get(send.target, 0)
-            self.network.send((self.id, self.incarnation), target, send.message, send.payload)
+            if self.blocked_us:
+                payload = [bytes(frame) for frame in send.payload]
+                send_later = partial(self._send_if_alive, target, send.message, payload)
+                self.scheduler.call_later(self.blocked_us, send_later)
+            else:
+                self._send_if_alive(target, send.message, send.payload)
+
+    def _send_if_alive(
+        self, target: tuple[int, int], message: bus.Message, payload: Sequence[Buffer]
+    ) -> None:
+        if self.is_alive:
+            self.network.send((self.id, self.incarnation), target, message, payload)
 
     def reply(self, replies: Sequence[Reply], closes: Sequence[int]) -> None:
         for reply in replies:
@@ -160,7 +180,7 @@ class SimWorld:
                 continue
             frame = b"".join(self._read_response_part(part) for part in reply.parts)
             assert int.from_bytes(frame[:4], "big") == len(frame) - 4, "a wrong length prefix"
-            self.connections.reply(reply.connection, frame[4:])
+            self.connections.reply(reply.connection, frame[4:], self.blocked_us)
         for connection in closes:
             self.connections.close(connection)
 

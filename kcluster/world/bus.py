@@ -85,6 +85,11 @@ ones are sent in one frame with their message."""
 MESSAGES_PER_WAKE = 256
 BYTES_PER_WAKE = 8 << 20
 
+WAKE_INTERVAL_S = 0.05
+"""For each such time since the socket was last read, `MESSAGES_PER_WAKE` further messages are read.
+A broker with a slow disk has few turns, and would otherwise read the acknowledgements of its
+followers ever later, behind their pushes."""
+
 RECONNECT_FIRST_MS = 2
 RECONNECT_LAST_MS = 100
 HANDSHAKE_MS = 3000
@@ -184,6 +189,8 @@ class Bus:
         self._loop = loop
         self._post: Callable[[Event], None] | None = None
         self._is_armed = False
+        self._read_s = time.monotonic()
+        """When `_drain_router` last began to read."""
         self.may_have_missed = True
         """Whether the ROUTER was used since `_drain_router` has last found no more messages."""
         self._peers: dict[int, _Peer] = {}
@@ -432,6 +439,10 @@ class Bus:
         post = self._post
         if post is None or router.closed:
             return
+        now_s = time.monotonic()
+        intervals = int((now_s - self._read_s) / WAKE_INTERVAL_S)
+        self._read_s = now_s
+        messages_max = min((1 + intervals) * MESSAGES_PER_WAKE, LIMITS.send_queue_max)
         messages = 0
         size = 0
         while True:
@@ -439,7 +450,7 @@ class Bus:
             # receive: the descriptor rarely signals anything but a message.
             if messages and not zmq_poll(self._watched, 0):
                 return
-            if messages >= MESSAGES_PER_WAKE or size >= BYTES_PER_WAKE:
+            if messages >= messages_max or size >= BYTES_PER_WAKE:
                 if not self._is_armed:
                     self._is_armed = True
                     self._loop.call_soon(self._run_scheduled_drain)

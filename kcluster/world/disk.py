@@ -212,10 +212,15 @@ class RealDisk:
             return error.errno or errnos.EIO
         return 0
 
+    def end_turn(self) -> None:
+        """Note that the event loop has handled the events that it had read. Only a disk with
+        injected faults needs to know."""
+
     def close(self) -> None:
-        """Wait for running syncs, then close all files. May be called twice."""
+        """Wait for the syncs that have begun, then close all files. May be called twice. Nobody
+        learns of the end of a sync any more, so those that wait for a thread are dropped."""
         if self._threads is not None:
-            self._threads.shutdown(wait=True)
+            self._threads.shutdown(wait=True, cancel_futures=True)
             self._threads = None
         if self._deleter is not None:
             self._deleter.shutdown(wait=True, cancel_futures=True)

@@ -1,4 +1,9 @@
-"""Carries out the faults of a process's disk: full, slow, or broken."""
+"""Carries out the faults of a process's disk: full, slow, or broken.
+
+The writes of one turn wait together for their delay, as in the queue of a real disk. The event loop
+reads its sockets before it waits again, so it learns of the end of a fault after at most one delay.
+Each sync has a delay of its own, in its thread.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +21,8 @@ class DiskFaults(msgspec.Struct, eq=False):
     _faults: Sequence[DiskFault]
     _perform: Callable[[DiskOperation], int]
     """Carries out an operation without these faults."""
+    _waited_ms: int = 0
+    """How long the writes of this turn have been delayed so far."""
 
     @property
     def is_full(self) -> bool:
@@ -27,7 +34,11 @@ class DiskFaults(msgspec.Struct, eq=False):
             return self._perform(operation)  # `before_sync` follows in the thread of the sync
         path = operation.source if isinstance(operation, Rename) else operation.path
         faults = [fault for fault in self._faults if fault.affects(path)]
-        if errno := _apply_delay_and_errno(faults):
+        delay_ms = sum(fault.delay_ms for fault in faults)
+        if delay_ms > self._waited_ms:
+            time.sleep((delay_ms - self._waited_ms) / 1000)
+            self._waited_ms = delay_ms
+        if errno := _errno_of(faults):
             return errno
         if any(fault.is_full for fault in faults):
             if isinstance(operation, Append):
@@ -36,11 +47,17 @@ class DiskFaults(msgspec.Struct, eq=False):
                 return errnos.ENOSPC
         return self._perform(operation)
 
+    def end_turn(self) -> None:
+        self._waited_ms = 0
+
     def before_sync(self, path: str) -> int:
         """Apply the faults to a sync that is about to begin.
 
         Returns its errno if it has to fail, otherwise 0."""
-        return _apply_delay_and_errno([fault for fault in self._faults if fault.affects(path)])
+        faults = [fault for fault in self._faults if fault.affects(path)]
+        if delay_ms := sum(fault.delay_ms for fault in faults):
+            time.sleep(delay_ms / 1000)
+        return _errno_of(faults)
 
     def _fail_as_full_disk(self, append: Append) -> int:
         """Write only the first half of an append and return ENOSPC, like a disk that becomes
@@ -50,9 +67,6 @@ class DiskFaults(msgspec.Struct, eq=False):
         return errno or errnos.ENOSPC
 
 
-def _apply_delay_and_errno(faults: Sequence[DiskFault]) -> int:
-    """Sleep for the delay of these faults, and return the errno with which the operation fails, or
-    0."""
-    if delay_ms := sum(fault.delay_ms for fault in faults):
-        time.sleep(delay_ms / 1000)
+def _errno_of(faults: Sequence[DiskFault]) -> int:
+    """Return the errno with which an operation fails under these faults, or 0."""
     return next((int(getattr(errnos, fault.errno)) for fault in faults if fault.errno), 0)

@@ -70,6 +70,10 @@ class FaultyDisk(RealDisk):
         else:
             vars(self).pop("perform", None)
 
+    def end_turn(self) -> None:
+        if self._faults is not None:
+            self._faults.end_turn()
+
     def volume(self) -> VolumeInfo:
         volume = super().volume()
         if self._faults is not None and self._faults.is_full:

@@ -71,13 +71,14 @@ class TurnDriver:
         on_bug: Callable[[BaseException], None] = exit_on_bug,
         before_turn: Callable[[float], None] | None = None,
         after_turn: Callable[[], None] | None = None,
+        select_events: Callable[[list[Event]], list[Event]] | None = None,
     ) -> None:
         """Set up the driver for the state machine `core`.
 
         If the process stands still for longer than `stall_limit_ms`, it posts `ProcessStalled`; 0
         disables this. `before_turn` is called with the loop's time before every batch of events.
-        `after_turn` is called after it, for a process that waits until its state machine is
-        done."""
+        `after_turn` is called after it, for a process that waits until its state machine is done.
+        `select_events` gets each batch of events, and returns those that are handled now."""
         self._core = core
         self._world = world
         self._loop = loop
@@ -89,6 +90,7 @@ class TurnDriver:
         self._on_bug = on_bug
         self._before_turn = before_turn
         self._after_turn = after_turn
+        self._select_events = select_events
         self._tick_handle: Cancellable | None = None
 
     def start(self, begin: Callable[[Turn], None] | None = None) -> None:
@@ -142,6 +144,8 @@ class TurnDriver:
         try:
             if self._before_turn is not None:
                 self._before_turn(now)
+            if self._select_events is not None:
+                events = self._select_events(events)
             # Large numbers of events are handled in several turns, without reading the sockets in
             # between. So the replies of one turn are sent, or count towards the limit of queued
             # replies, before the next turn makes more.

@@ -28,6 +28,7 @@ only files of lower layers (see the contract "inside a broker" in `pyproject.tom
                                          what several APIs need
     roles, replicas, checkpoints         the partitions that this broker leads or follows
     replication_quotas                   limits for replicas that are not in sync
+    confirmation_wait                    holds back events after a stall, for the controller's reply
     controller_channel                   registration, heartbeats and ISR changes
     inter_broker_client                  requests to other brokers
     peer_liveness, liveness_probes       which other processes are running

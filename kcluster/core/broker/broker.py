@@ -28,6 +28,7 @@ from kcluster.core.access_events import AccessFailureReporter
 from kcluster.core.broker.admission import LargeRequestDue, RequestAdmission
 from kcluster.core.broker.checkpoints import Checkpoints
 from kcluster.core.broker.compactions import Compactions
+from kcluster.core.broker.confirmation_wait import ConfirmationWait
 from kcluster.core.broker.connections import ClientConnections
 from kcluster.core.broker.context import BrokerContext
 from kcluster.core.broker.controller_channel import ControllerChannel, HeartbeatDue, RegisterDue
@@ -158,6 +159,7 @@ class BrokerCore:
             follows_silent_end=follows_silent_end,
         )
         self.channel = ControllerChannel(state, identity, heartbeat_ms, self.replica_set.log_ends)
+        self.confirmation_wait = ConfirmationWait(self.channel)
         # A new controller waits for the heartbeats of all brokers.
         self.peers = PeerProcesses(state, self.channel.send_heartbeat)
         self.roles = ReplicaRoles(
@@ -177,7 +179,12 @@ class BrokerCore:
         read_positions = ReadPositions(state, pending_work)
         self.connections = ClientConnections(files, RequestOutcomes(state))
         self.groups = GroupCoordinator(
-            state, pending_work, forwards, random, lambda: self.context.shares
+            state=state,
+            pending_work=pending_work,
+            forwards=forwards,
+            deadlines=deadlines,
+            random=random,
+            shares=lambda: self.context.shares,
         )
         self.transactions = TransactionCoordinator(
             state=state,
@@ -497,7 +504,8 @@ class BrokerCore:
             leader.set_own_end_offset(position, turn.now_ms)
             leader.waiting_for_write.complete_up_to(turn, position)
         before = log.high_watermark
-        if leader.advance_high_watermark(turn.now_ms, self.state.lag_max_ms, self.peers):
+        lag_max_ms = turn.add_own_waits(self.state.lag_max_ms)
+        if leader.advance_high_watermark(turn.now_ms, lag_max_ms, self.peers):
             high_watermark = log.high_watermark
             if before <= leader.epoch_start_offset < high_watermark:
                 turn.trace(traces.FirstCommitted(*replica.tp, leader.leader_epoch, high_watermark))
@@ -635,7 +643,7 @@ class BrokerCore:
         text = f"the process stood still for {event.gap_ms} ms"
         turn.trace(traces.Warned(text, traces.WarningKind.PROCESS_STOOD_STILL))
         self.channel.on_process_stall(turn)
-        self.groups.sessions.on_stall(turn)
+        self.groups.sessions.on_stall(turn, event.gap_ms)
 
     def _start_serving_if_ready(self, turn: Turn) -> None:
         """Start serving clients once this broker is unfenced and has all metadata. After its

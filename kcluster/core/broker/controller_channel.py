@@ -9,7 +9,7 @@ The broker continues to work when the controller is not running: its heartbeats 
 response, and epochs and the ISR keep the data safe. There is one exception. When the process of the
 broker was stalled for longer than its session, it first asks the controller whether it is still
 registered (INV-19). `BrokerState.awaits_confirmation` is true until a heartbeat that was sent after
-the stall gets a response.
+the stall gets a response. `confirmation_wait.py` holds back other events for that moment.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ import msgspec
 
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core import traces
-from kcluster.core.turn import Timer, Turn
+from kcluster.core.turn import Event, MessageReceived, Timer, Turn
 from kcluster.errors import error_name
 from kcluster.wire.bus.servers import (
     AlterPartition,
@@ -42,6 +42,9 @@ if TYPE_CHECKING:
 
 REGISTER_RETRY_MS: Final = 200
 
+CONFIRMATION_WAIT_MS: Final = 1000
+"""How long a broker that was stalled handles no other event while it waits for the controller."""
+
 CHANGES_PER_REQUEST: Final = 1000
 """How many partitions one AlterPartition message may have."""
 
@@ -55,6 +58,12 @@ class HeartbeatDue(Timer, msgspec.Struct):
 
 class RegisterDue(Timer, msgspec.Struct):
     """The timer for repeating a registration that has not succeeded."""
+
+
+class ConfirmationOverdue(Timer, msgspec.Struct):
+    """The timer that ends the wait for the response to a heartbeat after a stall."""
+
+    nonce: int
 
 
 class ControllerChannel(msgspec.Struct, eq=False, dict=True):
@@ -139,6 +148,15 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
         self._state.awaits_confirmation = True
         self._asked_nonce = self._nonce + 1
         self.send_heartbeat(turn)
+        turn.set_timer(CONFIRMATION_WAIT_MS, ConfirmationOverdue(self._asked_nonce))
+
+    def ends_confirmation_wait(self, event: Event) -> bool:
+        """Whether the event is the response to a heartbeat after the last stall, or says that this
+        response is overdue. The response may also say that the broker is fenced."""
+        cause = event.message if isinstance(event, MessageReceived) else event
+        if isinstance(cause, HeartbeatReply | ConfirmationOverdue):
+            return cause.nonce >= self._asked_nonce
+        return False
 
     def on_heartbeat_reply(self, reply: HeartbeatReply, turn: Turn) -> None:
         if reply.broker_epoch != self._state.broker_epoch:

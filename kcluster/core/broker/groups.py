@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.share.group import ShareGroup
     from kcluster.core.coordinators.groups.table import AnyGroup
     from kcluster.core.coordinators.shard import ShardLog
+    from kcluster.core.purgatory import Deadlines
 
 W = TypeVar("W")
 R = TypeVar("R")
@@ -54,6 +55,7 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
         state: BrokerState,
         pending_work: PendingWork,
         forwards: RequestForwarder,
+        deadlines: Deadlines,
         random: Random,
         shares: Callable[[], share_table.ShareGroupHost],
     ) -> None:
@@ -63,7 +65,7 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
         self._random = random
         self._shares = shares
         self.sessions = SessionDeadlines()
-        self._decisions = DecisionQueue(self.sessions)
+        self._decisions = DecisionQueue(deadlines)
         self.streams_warnings = EventRateLimit()
         self._topic_names: set[str] = set()
         """All topics at the last change. A different set means that patterns of subscriptions may

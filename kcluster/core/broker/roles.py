@@ -335,7 +335,8 @@ class ReplicaRoles(msgspec.Struct, eq=False, kw_only=True):
 
     def shrink_isrs(self, turn: Turn) -> None:
         """Propose that lagging followers leave the ISRs of the partitions that this broker
-        leads."""
+        leads. The time for which this broker has waited for its own disk is not their lag."""
+        lag_max_ms = turn.add_own_waits(self._state.lag_max_ms)
         for replica in self._state.replicas.values():
             leader = replica.leader
             if leader is None:
@@ -345,7 +346,7 @@ class ReplicaRoles(msgspec.Struct, eq=False, kw_only=True):
             self._pending_work.mark_dirty(replica)
             if self._state.is_frozen:
                 continue
-            lagging = leader.lagging_followers(turn.now_ms, self._state.lag_max_ms)
+            lagging = leader.lagging_followers(turn.now_ms, lag_max_ms)
             if lagging and leader.propose_shrink(lagging, turn.now_ms, self._peers):
                 self.proposing[replica] = None
                 _trace_lagging_followers(turn, replica, leader, lagging)

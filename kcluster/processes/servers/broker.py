@@ -111,6 +111,7 @@ def run(arguments: ServerArguments) -> int:
         begin=start_and_recover_logs,
         stall_limit_ms=session_ms,
         before_turn=StallReporter(arguments.id, world, heartbeats).before_turn,
+        select_events=core.confirmation_wait.select_events,
     )
 
 

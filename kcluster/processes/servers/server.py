@@ -182,13 +182,16 @@ class ServerRuntime:
         begin: Callable[[Turn], None] | None,
         stall_limit_ms: int,
         before_turn: Callable[[float], None] | None = None,
+        select_events: Callable[[list[Event]], list[Event]] | None = None,
     ) -> int:
         """Run the server's state machine until it has stopped, close the files and sockets, and
-        return the exit code. An unexpected error in the state machine exits the process at once."""
+        return the exit code. An unexpected error in the state machine exits the process at once.
+        For `before_turn` and `select_events`, see `TurnDriver`."""
         arguments = self.arguments
         self.send_to_supervisor(Bound(arguments.id, arguments.incarnation, self.bus_endpoint))
 
-        def end_loop_if_stopped() -> None:
+        def after_turn() -> None:
+            self.world.disk.end_turn()
             if core.has_stopped:
                 self.loop.stop()
 
@@ -199,7 +202,8 @@ class ServerRuntime:
             stall_limit_ms=stall_limit_ms,
             on_bug=self._exit_on_fatal_error,
             before_turn=before_turn,
-            after_turn=end_loop_if_stopped,
+            after_turn=after_turn,
+            select_events=select_events,
         )
         self._driver = driver
         self.loop.add_signal_handler(signal.SIGTERM, self._request_stop)

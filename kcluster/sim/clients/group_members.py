@@ -7,6 +7,7 @@ its partitions. After `stop_member_faults`, all members join and stay.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Generator, Mapping, Sequence
 from dataclasses import dataclass
 from random import Random
@@ -31,6 +32,7 @@ from kcluster.core.traces import (
     Warned,
     WarningKind,
 )
+from kcluster.core.turn import EXCUSED_WAITS
 from kcluster.errors import ErrorCode
 from kcluster.guarantee_checks.groups import CommitAttempt, GroupMemberHistory
 from kcluster.guarantee_checks.observations import require
@@ -132,7 +134,8 @@ class CoordinatorTracker:
 
 class SessionExpiryChecker:
     """Checks that a group coordinator which was paused removes no member too early. It received no
-    heartbeats in that time, so it must wait for at least the shortest session timeout."""
+    heartbeats in that time, so it must wait for at least the shortest session timeout. That
+    ends after `EXCUSED_WAITS` stalls, because a member that has gone must expire in the end."""
 
     LEAST_MS = int(GROUP_SETTINGS["group.min.session.timeout.ms"])
 
@@ -140,6 +143,7 @@ class SessionExpiryChecker:
         self._cluster = cluster
         self._resumed_ms: dict[int, int] = {}
         """When each broker continued after a pause."""
+        self._stalls: Counter[int] = Counter()
         self._follows_expiry = False
         """Whether the last trace was of an expired session. Its rebalance is traced next."""
         cluster.listeners.append(self._on_trace)
@@ -148,10 +152,11 @@ class SessionExpiryChecker:
         now_ms = self._cluster.now_ms
         if isinstance(trace, Warned) and trace.kind == WarningKind.PROCESS_STOOD_STILL:
             self._resumed_ms[process.id] = now_ms
+            self._stalls[process.id] += 1
         elif isinstance(trace, GroupRebalancing) and self._follows_expiry:
             listened_ms = now_ms - self._resumed_ms.get(process.id, now_ms - self.LEAST_MS)
             require(
-                listened_ms >= self.LEAST_MS,
+                listened_ms >= self.LEAST_MS or self._stalls[process.id] > EXCUSED_WAITS,
                 "unheard-member",
                 "a coordinator that was stalled waits for heartbeats",
                 f"broker {process.id} removed a member after {listened_ms} ms: {trace.cause}",

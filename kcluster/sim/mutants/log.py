@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from kcluster.core.broker.apis import produce
+from kcluster.core.broker.confirmation_wait import ConfirmationWait
 from kcluster.core.broker.controller_channel import ControllerChannel
 from kcluster.core.broker.fast_path import repeated_produce
 from kcluster.core.broker.peer_liveness import PeerProcesses
@@ -16,6 +17,7 @@ from kcluster.core.log.log_state import LogState
 from kcluster.core.log.partition_log import PartitionLog
 from kcluster.core.log.producer_snapshots import ProducerSnapshots
 from kcluster.core.log.producers import ProducerStates
+from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.sim.mutants.mutant import (
     Mutant,
@@ -160,6 +162,14 @@ def _leaves_retention_to_leaders(
     return real(self, turn) if may_advance_start else []
 
 
+def _holds_back_no_events(real: Any, self: Any, arrived: Any) -> Any:
+    return arrived
+
+
+def _adds_no_waits(real: Any, self: Any, limit_ms: int) -> int:
+    return limit_ms
+
+
 LOG_MUTANTS = index_by_name(
     Mutant(
         "followers-know-no-producers",
@@ -276,7 +286,24 @@ LOG_MUTANTS = index_by_name(
         "a broker that was stalled for longer than its session serves clients before it asks",
         "INV-19",
         ("etcd #20418",),
-        patch(ControllerChannel, "on_process_stall", always_return(None)),
+        patch(ControllerChannel, "on_process_stall", always_return(None))
+        + wrap(ConfirmationWait, "select_events", _holds_back_no_events),
+    ),
+    Mutant(
+        "blocks-before-confirmation",
+        "a broker that was stalled writes to its slow disk again before the controller responds",
+        "INV-25",
+        (),
+        wrap(ConfirmationWait, "select_events", _holds_back_no_events),
+        RequiredClientCounts(has_liveness_phase=True),
+    ),
+    Mutant(
+        "blames-followers-for-own-wait",
+        "a leader counts the time for which it has waited for its disk as lag of its followers",
+        "INV-26",
+        (),
+        wrap(Turn, "add_own_waits", _adds_no_waits),
+        RequiredClientCounts(has_liveness_phase=True),
     ),
     Mutant(
         "names-the-dead",

@@ -28,7 +28,7 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.replication.leader import IsrProposal
 from kcluster.core.replication.replica import Replica
-from kcluster.core.turn import Event, MessageReceived, SyncCompleted
+from kcluster.core.turn import Event, MessageReceived, ProcessStalled, SyncCompleted
 from kcluster.errors import ErrorCode
 from kcluster.guarantee_checks.elections import ControllerChecker, ProposedIsr
 from kcluster.guarantee_checks.observations import InvariantViolated, require
@@ -96,8 +96,9 @@ class TurnChecks:
                         f"incarnation {event.source_epoch} of {event.source}"
                     ),
                 )
-        # A first turn has no events. Messages that have arrived by then belong to the next turn.
-        if events and process.world is not None:
+        # A first turn has no events, and a turn after a stall has no messages. Messages that have
+        # arrived by then belong to the next turn.
+        if events and not isinstance(events[0], ProcessStalled) and process.world is not None:
             self._known_incarnations[process.id] = dict(process.world.known_incarnations)
 
     # --- brokers --------------------------------------------------------------------------

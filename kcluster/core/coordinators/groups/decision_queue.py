@@ -32,6 +32,7 @@ Decision = Callable[[Turn], None]
 
 class DecisionQueue:
     def __init__(self, deadlines: Deadlines) -> None:
+        """`deadlines` must not be those of sessions, which a stall of the broker postpones."""
         self._deadlines = deadlines
         self._waiting: OrderedDict[str, deque[Decision]] = OrderedDict()
         """The waiting decisions by group id, with the group that comes next first."""
