@@ -57,8 +57,6 @@ class LivenessPhase:
         random = cluster.named_random("liveness")
         self.slow_broker = random.choice(cluster.broker_ids)
         self.delay_ms = random.choice(DELAYS_MS)
-        self.written = 0
-        """How many writes were acknowledged."""
 
     @property
     def response_bound_ms(self) -> int:
@@ -124,8 +122,6 @@ class LivenessPhase:
                 producer.forget_leader(tp)
             elif error:
                 producer.unexpected_errors.append(f"{tp}: a steady write got {error.name}")
-            else:
-                self.written += 1
             yield Sleep(producer.random.randint(0, 2 * self.delay_ms // WRITES_PER_DELAY))
 
     def _produce_request(self, tp: TopicPartition) -> ProduceRequest:

@@ -31,7 +31,7 @@ def test_groups_survive_the_faults_of_a_seed(seed):
 
 
 def test_a_coordinator_that_removes_members_right_after_a_pause_is_noticed(monkeypatch):
-    monkeypatch.setattr(SessionDeadlines, "on_stall", lambda self, turn: None)
+    monkeypatch.setattr(SessionDeadlines, "on_stall", lambda self, turn, gap_ms: None)
     with pytest.raises(InvariantViolated, match="unheard-member"):
         for seed in range(2, 20):
             Simulation(seed, kinds=("pause",), groups=2, topics={"orders": 1}, fault_ms=8000).run()

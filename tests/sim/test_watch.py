@@ -74,8 +74,9 @@ def test_requests_from_before_a_gap_may_be_answered_at_once() -> None:
     cluster.run_until(lambda: log.written_end == 1, 1000, "the record is written")
     cluster.pause(leader.id)
     cluster.run(SESSION_MS + 1000)
+    cluster.cut_link(COORDINATOR, leader.id)
     cluster.resume(leader.id)
-    cluster.run_until(lambda: not client.running, 1000, "the record is answered")
+    cluster.run_until(lambda: not client.running, 1200, "the record is answered")
     assert client.history.sends[0].outcome == OK
 
 

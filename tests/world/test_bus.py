@@ -396,7 +396,20 @@ def test_messages_to_a_full_queue_are_dropped_and_counted(
     assert bus.counts.overflowed == 40
 
 
-def test_many_messages_do_not_block_the_loop(line: Line) -> None:
+def test_more_messages_are_read_at_once_after_a_long_turn(line: Line) -> None:
+    sender = line.open(1)
+    receiver = line.open(2)
+    line.announce()
+    for n in range(3000):
+        sender.send([OutgoingMessage(2, heartbeat(n), [bytes(1000)])])
+    sender.close(linger_ms=10_000)
+    receiver._read_s -= 4 * bus_module.WAKE_INTERVAL_S
+    receiver._drain_router()
+    assert len(line.received[2]) >= 5 * bus_module.MESSAGES_PER_WAKE
+
+
+def test_many_messages_do_not_block_the_loop(line: Line, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bus_module, "WAKE_INTERVAL_S", float("inf"))
     bus = line.open(1)
     _ = line.open(2)
     line.announce()

@@ -26,7 +26,7 @@ SYSTEM_CALLS = {"poll", "recv_into", "send", "sendmsg"}
 
 
 @pytest.mark.usefixtures("no_garbage_collection")
-@pytest.mark.parametrize(("requests", "python", "system"), [(5, 47, 3), (1, 27, 3)])
+@pytest.mark.parametrize(("requests", "python", "system"), [(5, 48, 3), (1, 28, 3)])
 def test_requests_that_arrive_together_cost_one_turn(
     harness: Any, requests: int, python: int, system: int
 ) -> None:

@@ -59,3 +59,17 @@ def test_a_slow_disk_delays_writes_and_syncs(
     disk.set_faults([DiskFault([1], delay_ms=20), DiskFault([], delay_ms=5)])
     assert disk.perform(append(10)) == disk.perform(Sync("t-0/0.log", 1)) == 0
     assert slept == [0.025, 0.025]
+
+
+def test_the_writes_of_one_turn_wait_together(
+    disk: FaultyDisk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    slept: list[float] = []
+    monkeypatch.setattr(time, "sleep", slept.append)
+    disk.set_faults([DiskFault([1], delay_ms=20), DiskFault([1], delay_ms=5, topic="slower")])
+    for topic in ("a", "b", "slower", "c"):
+        assert disk.perform(append(0, f"{topic}-0/0.log")) == 0
+    assert slept == [0.02, 0.005]
+    disk.end_turn()
+    assert disk.perform(append(10)) == 0
+    assert slept == [0.02, 0.005, 0.02]

@@ -12,6 +12,10 @@ Messages may be lost, so a request without a response ends after `RESPONSE_MS`, 
 process has exited. The sender may then repeat it. When it has got a response, no earlier request
 may have an effect any more: a late marker would end the next transaction of the same producer. So a
 broker serves the Kafka requests of another broker at once and in order, or never.
+
+Behind a slow disk, every response may take longer than `RESPONSE_MS`, and no repetition would ever
+succeed. So the time limit grows with the time that a broker's last response has taken, even if that
+response came too late.
 """
 
 from __future__ import annotations
@@ -32,6 +36,16 @@ if TYPE_CHECKING:
 
 RESPONSE_MS: Final = 3_000
 """How long a broker waits for a response from another broker."""
+
+SLOW_RESPONSE_FACTOR: Final = 4
+"""A broker waits at least this many times as long as the last response has taken. A marker needs
+more turns of the other broker than some other requests."""
+
+SLOW_RESPONSE_MAX_MS: Final = 30_000
+"""The longest wait for a slow broker. This is the default of Kafka's `request.timeout.ms`."""
+
+SEND_TIMES_KEPT: Final = 1000
+"""How many requests without a response are remembered, to measure the time of a late response."""
 
 OnResponse = Callable[[Turn, Any], None]
 """(turn, response). The response is None when none has arrived."""
@@ -56,6 +70,10 @@ class InterBrokerClient:
         self._deadlines = deadlines
         self._open: dict[int, OpenBusRequest] = {}
         """The requests that wait for a response, by correlation id."""
+        self._sent_ms: dict[int, int] = {}
+        """When the last requests that have no response were sent, by correlation id."""
+        self._response_ms: dict[int, int] = {}
+        """How long the last response of each broker has taken, by broker id."""
         self._next_number = state.first_number
 
     def send(
@@ -102,6 +120,11 @@ class InterBrokerClient:
         # must not be taken for a response to this incarnation.
         correlation = ((self._state.incarnation & 0x7FF) << 20) | (number & 0xFFFFF)
         open_request = self._open[correlation] = OpenBusRequest(self, correlation, broker_id, done)
+        self._sent_ms[correlation] = turn.now_ms
+        if len(self._sent_ms) > SEND_TIMES_KEPT:
+            del self._sent_ms[next(iter(self._sent_ms))]
+        slow_wait_ms = SLOW_RESPONSE_FACTOR * self._response_ms.get(broker_id, 0)
+        wait_ms = max(wait_ms, min(slow_wait_ms, SLOW_RESPONSE_MAX_MS))
         self._deadlines.add(turn, 1 if self._peers.is_dead(broker_id) else wait_ms, open_request)
         return number, correlation
 
@@ -115,11 +138,14 @@ class InterBrokerClient:
             correlation = message.correlation
         else:
             correlation = int.from_bytes(payload[: SIZE.size], "big")
+        if correlation in self._sent_ms:
+            self._response_ms[received.source] = turn.now_ms - self._sent_ms.pop(correlation)
         waiting = self._open.get(correlation)
         if waiting is not None and waiting.broker_id == received.source:
             self.finish_request(turn, waiting, payload)
 
     def on_broker_died(self, broker_id: int, turn: Turn) -> None:
+        self._response_ms.pop(broker_id, None)
         for waiting in [sent for sent in self._open.values() if sent.broker_id == broker_id]:
             self.finish_request(turn, waiting, None)
 

@@ -148,9 +148,9 @@ def frame_of(request: Any, version: int) -> bytes:
 @pytest.mark.parametrize(
     ("request_", "version", "in_flight", "budget"),
     [
-        (produce(*VALUES), 9, 5, (57, 58, 21, 19, 0.9)),
-        (produce(*VALUES), 9, 1, (121, 139, 46, 48, 4.3)),
-        (fetch(0), 12, 1, (35, 35, 0, 0, 0)),
+        (produce(*VALUES), 9, 5, (58, 58, 21, 19, 0.9)),
+        (produce(*VALUES), 9, 1, (126, 144, 47, 50, 4.3)),
+        (fetch(0), 12, 1, (36, 37, 0, 0, 0)),
     ],
     ids=["produce, five at once", "produce, one at a time", "fetch"],
 )

@@ -6,7 +6,7 @@ import pytest
 
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core.coordinators.groups.sessions import GRACE_MS, NOT_SERVING_MS
-from kcluster.core.turn import ProcessStalled
+from kcluster.core.turn import EXCUSED_WAITS, ProcessStalled
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages.heartbeat import HeartbeatRequest
@@ -19,13 +19,13 @@ SESSION_MS = 10_000
 """The session timeout of all members in this file."""
 
 
-def freeze(groups: Groups, *, hears: bool = True) -> None:
+def freeze(groups: Groups, *, hears: bool = True, for_ms: int = FREEZE_MS) -> None:
     """Let the broker stand still while time passes. `hears`: the controller answers its
     heartbeat afterwards."""
-    groups.stage.now_ms += FREEZE_MS
+    groups.stage.now_ms += for_ms
     for broker in groups.stage.members.values():
         broker.heard(bus.Heartbeat)
-        broker.run(ProcessStalled(FREEZE_MS))
+        broker.run(ProcessStalled(for_ms))
     if hears:
         may_serve(groups)
 
@@ -149,3 +149,26 @@ def test_members_of_the_consumer_protocol_have_the_same_grace() -> None:
     assert set(members) == {"alive", "gone"}
     groups.stage.wait(1)
     assert set(groups.shard().groups["g"].members) == {"alive"}
+
+
+def test_only_the_silent_member_expires_when_the_broker_stalls_again_and_again() -> None:
+    groups = Groups()
+    for name in ("alive", "gone"):
+        assert not groups.ask(consumer_beat(name), 1).error_code
+    for stall in range(EXCUSED_WAITS + 1):
+        members = groups.shard().groups["g"].members
+        assert set(members) == {"alive", "gone"}
+        freeze(groups)
+        groups.stage.wait(NOT_SERVING_MS)
+        if stall == 2:
+            assert not groups.ask(consumer_beat("alive", members["alive"].epoch), 1).error_code
+    assert set(groups.shard().groups["g"].members) == {"alive"}
+
+
+def test_a_short_stall_takes_no_more_from_a_session_than_its_own_length() -> None:
+    groups = Groups()
+    alive = member(groups)
+    freeze(groups, for_ms=3_100)
+    assert heartbeat(groups, alive) == ErrorCode.NONE
+    groups.stage.wait(SESSION_MS - 3_100 - 1)
+    assert heartbeat(groups, alive) == ErrorCode.NONE

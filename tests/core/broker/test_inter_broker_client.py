@@ -136,3 +136,18 @@ def test_a_broker_that_stood_still_does_not_serve_what_arrived_meanwhile() -> No
     assert stage[2].core.state.may_serve
     stage.deliver()
     assert responses == []
+
+
+def test_a_broker_waits_longer_after_a_late_response_until_one_is_quick() -> None:
+    stage = Stage(2)
+    responses = []
+    for _ in range(2):
+        send(stage, DescribeClusterRequest(), responses)
+        stage.wait(RESPONSE_MS + 1000, deliver=False)
+        stage.deliver()
+    assert [type(response) for response in responses] == [type(None), DescribeClusterResponse]
+    send(stage, DescribeClusterRequest(), responses)
+    stage.deliver()
+    send(stage, DescribeClusterRequest(), responses)
+    stage.wait(RESPONSE_MS, deliver=False)
+    assert responses[3:] == [None]

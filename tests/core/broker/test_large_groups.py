@@ -11,9 +11,12 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core.coordinators.groups import decision_queue
 from kcluster.core.metadata import records as r
+from kcluster.core.turn import ProcessStalled
 from kcluster.errors import ErrorCode
+from kcluster.wire.bus import servers as bus
 from kcluster.wire.consumer_protocol import Subscription, encode_subscription
 from kcluster.wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from kcluster.wire.messages.delete_groups import DeleteGroupsRequest
@@ -166,6 +169,20 @@ def test_another_group_does_not_wait_for_all_members_of_a_large_one(heartbeat: H
     queue.say(consumer_heartbeat("x", topics=["orders"], group="other"), 1)
     queue.stage.wait(10)
     assert answered_members(queue) == "bcxde"
+
+
+def test_a_stall_does_not_postpone_the_waiting_decisions() -> None:
+    queue = large_group(consumer_heartbeat, "a")
+    broker = queue.stage[1]
+    for member in "bc":
+        queue.say(consumer_heartbeat(member, topics=["topic-0"]), 1)
+    queue.stage.now_ms += 4_000
+    broker.run(ProcessStalled(4_000))
+    nonce = broker.heard(bus.Heartbeat)[-1].nonce
+    broker.hears(COORDINATOR, bus.HeartbeatReply(broker.core.epoch, nonce, False))
+    queue.say(consumer_heartbeat("x", topics=["orders"], group="other"), 1)
+    queue.stage.wait(10)
+    assert answered_members(queue) == "bcx"
 
 
 @EACH_KIND
