@@ -35,11 +35,16 @@ from kcluster.wire.messages.write_txn_markers import (
 )
 
 REQUESTS_MAX: Final = 500
-"""How many requests of one shard may be without a response. Further transactions wait."""
+"""How many requests of one shard may be without a response. Further transactions wait, but the
+later portions of a transaction do not."""
 
 PARTITIONS_PER_REQUEST: Final = 1000
 """A leader writes all markers of a request in one turn. So it gets those of further partitions only
-when it has responded (INV-21)."""
+when it has responded, or after `PORTION_MS` (INV-21)."""
+
+PORTION_MS: Final = 500
+"""How long the next portion of markers waits for the response to the previous one. A leader writes
+a portion much sooner, but responds only when the followers of all its partitions have it too."""
 
 RETRY_MS: Final = 100
 """How long a partition without a marker waits for the next attempt."""
@@ -113,22 +118,24 @@ class MarkerSender(msgspec.Struct, eq=False, dict=True):
         while self._due and self._requests < REQUESTS_MAX:
             decided = next(iter(self._due))
             del self._due[decided]
-            self._send_markers(turn, decided)
+            self._send_markers(turn, decided, sorted(decided.unsent))
             if not decided.sent:
                 self._complete_or_retry(turn, decided)
 
-    def _send_markers(self, turn: Turn, decided: DecidedTransaction) -> None:
-        """Send the missing markers to those leaders that are known."""
+    def _send_markers(
+        self, turn: Turn, decided: DecidedTransaction, partitions: list[TopicPartition]
+    ) -> None:
+        """Send the markers of these unsent partitions to those leaders that are known."""
         image = self._image()
         requests: dict[tuple[int, bool], list[TopicPartition]] = {}
-        for tp in sorted(decided.unsent):
+        for tp in partitions:
             state = image.partition(tp)
             if state is None:
                 decided.unsent.discard(tp)
             elif state.leader != NO_LEADER:
                 requests.setdefault((state.leader, tp in decided.ahead), []).append(tp)
-        for (leader, _), partitions in requests.items():
-            self._send_request(turn, decided, leader, partitions)
+        for (leader, _), led in requests.items():
+            self._send_request(turn, decided, leader, led)
 
     def _send_request(
         self, turn: Turn, decided: DecidedTransaction, leader: int, partitions: list[TopicPartition]
@@ -136,12 +143,22 @@ class MarkerSender(msgspec.Struct, eq=False, dict=True):
         first = partitions[:PARTITIONS_PER_REQUEST]
         rest = partitions[PARTITIONS_PER_REQUEST:]
 
-        def on_response(later_turn: Turn, response: WriteTxnMarkersResponse | None) -> None:
-            continues = bool(rest) and response is not None and not self._is_closed
-            if continues:
-                self._send_request(later_turn, decided, leader, rest)
-            self._handle_response(later_turn, decided, first if continues else partitions, response)
+        def send_rest(later_turn: Turn) -> None:
+            # `first` is still in `sent`, so its response finds out whether all have their marker.
+            if not self._is_closed:
+                decided.sent.difference_update(rest)
+                decided.unsent.update(rest)
+                self._send_markers(later_turn, decided, rest)
 
+        def on_response(later_turn: Turn, response: WriteTxnMarkersResponse | None) -> None:
+            if next_portion.due_ms:
+                self._deadlines.remove(next_portion)
+                send_rest(later_turn)
+            self._handle_response(later_turn, decided, first, response)
+
+        next_portion = DelayedCall(send_rest)
+        if rest:
+            self._deadlines.add(turn, PORTION_MS, next_portion)
         decided.unsent.difference_update(partitions)
         decided.sent.update(partitions)
         self._requests += 1
