@@ -25,6 +25,7 @@ from kcluster.basics.limits import LIMITS
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.errors import NotRunning, TimedOut
 from kcluster.supervisor_client.deletion import DeletionPermit
+from kcluster.supervisor_client.process_commands import describe_pending_kills
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.events import ClusterEvent
@@ -250,6 +251,7 @@ class ControlClient(ZmqClient):
         self._send(number, command)
         received_at = clock.monotonic()
         deadline = received_at + timeout_ms / 1000
+        pending_kills = ""
         while True:
             left_ms = (deadline - clock.monotonic()) * 1000
             until_check_ms = min(int(left_ms) + 1, CHECK_MS)
@@ -260,7 +262,7 @@ class ControlClient(ZmqClient):
                 if silent_s > SILENT_S or (is_late and silent_s >= 1) or _is_suspended(self._pid):
                     raise no_response_error(self.name, self._pid)
                 if is_late:
-                    raise self._command_timeout_error(timeout_ms)
+                    raise self._command_timeout_error(timeout_ms, pending_kills)
                 # While the supervisor carries out a long command, it still responds to this
                 # command.
                 self._send(next(self._numbers), c.Describe())
@@ -268,6 +270,8 @@ class ControlClient(ZmqClient):
             received_at = clock.monotonic()
             envelope = RESPONSES.decode(self._socket.recv())
             if envelope.number != number:
+                if isinstance(envelope.answer, c.Description):
+                    pending_kills = describe_pending_kills(envelope.answer)
                 continue
             if isinstance(envelope.answer, c.Refused):
                 raise envelope.answer.to_error()
@@ -283,9 +287,9 @@ class ControlClient(ZmqClient):
                 what, "its supervisor has exited", f"kcluster up -c {self.name}"
             ).suggesting_start()
 
-    def _command_timeout_error(self, timeout_ms: int) -> ControlTimeout:
+    def _command_timeout_error(self, timeout_ms: int, cause: str) -> ControlTimeout:
         what = f"the supervisor of cluster {self.name} has not finished in {timeout_ms} ms"
-        why = "it responds, but the command takes longer"
+        why = cause or "it responds, but the command takes longer"
         return ControlTimeout(what, why, f"kcluster status -c {self.name}")
 
 

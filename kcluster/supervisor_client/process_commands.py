@@ -57,3 +57,14 @@ def format_process_command(command: ProcessCommand) -> str:
 
 def process_names(ids: Iterable[int]) -> str:
     return ", ".join("the coordinator" if id == COORDINATOR else f"broker {id}" for id in ids)
+
+
+def describe_pending_kills(description: c.Description) -> str:
+    """Return a sentence about the processes that outlast their SIGKILL, or "" if there are none."""
+    ids = [info.state.id for info in description.processes if info.has_got_sigkill]
+    if not ids:
+        return ""
+    return (
+        f"SIGKILL has not ended {process_names(ids)} yet; a process that waits for a hung disk"
+        " exits only when the disk responds"
+    )

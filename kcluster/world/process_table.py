@@ -1,4 +1,4 @@
-"""Inspects other processes of this machine, by their ids.
+"""Inspects and signals other processes of this machine, by their ids.
 
 The functions use features of Linux, each with a fallback for other systems. With `portable=True`,
 the fallback is used on Linux as well. Tests use this.
@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import contextlib
 import io
+import math
 import os
 import select
 import signal
+import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -24,6 +26,12 @@ if TYPE_CHECKING:  # most commands need neither, and the import is slow
 
 POLL_S = 0.01
 """How often the fallback of `ProcessExitWatcher` checks whether a process has exited."""
+
+SUSPEND_POLL_S = 0.0002
+"""How often `await_suspended` checks. It is short, because the caller's other processes wait."""
+
+_TGKILL = {"x86_64": 234, "aarch64": 131}
+"""The number of tgkill(2) in 64-bit Linux (asm/unistd.h). glibc has a function only since 2.30."""
 
 
 class ProcessExitWatcher:
@@ -153,17 +161,48 @@ def is_suspended(pid: int, *, portable: bool = False) -> bool:
     return bool(psutil_queries.is_suspended(pid))
 
 
-def await_suspended(pid: int) -> None:
+def send_signal(pid: int, number: int) -> None:
+    """Send a signal to a process, unless it has exited.
+
+    On Linux, SIGSTOP also goes to each thread. The kernel gives a signal for the process to the
+    main thread (`complete_signal` in kernel/signal.c), and the others run until that thread takes
+    it, which it cannot while it waits for a hung disk. One SIGCONT discards the pending stop
+    signals of all threads (`prepare_signal`)."""
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(pid, number)
+    if number == signal.SIGSTOP and IS_LINUX and sys.maxsize > 2**32:
+        _signal_threads(pid, number)
+
+
+def _signal_threads(pid: int, number: int) -> None:
+    import ctypes  # noqa: PLC0415 - it takes 11 ms, and only a pause needs it
+
+    if tgkill := _TGKILL.get(os.uname().machine):
+        libc = ctypes.CDLL(None)
+        with contextlib.suppress(OSError):
+            for thread in os.listdir(f"/proc/{pid}/task"):  # noqa: PTH208
+                libc.syscall(*map(ctypes.c_long, (tgkill, pid, int(thread), number)))
+
+
+def await_suspended(pid: int, timeout_s: float = math.inf) -> bool:
     """Wait until all threads of a process that has received SIGSTOP are stopped, or until it has
-    exited."""
+    exited. Returns False after the timeout, as when a thread waits for a hung disk."""
+    deadline_s = time.monotonic() + timeout_s
+    while _has_active_thread(pid):
+        if time.monotonic() >= deadline_s:
+            return False
+        time.sleep(SUSPEND_POLL_S)
+    return True
+
+
+def _has_active_thread(pid: int) -> bool:
     if hasattr(os, "waitid"):  # macOS lacks it before Python 3.13
         with contextlib.suppress(ChildProcessError):
-            os.waitid(os.P_PID, pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
-            return
+            options = os.WSTOPPED | os.WEXITED | os.WNOWAIT | os.WNOHANG
+            return os.waitid(os.P_PID, pid, options) is None
     # An unknown state ends the wait too. macOS suspends the process before `kill` returns (xnu:
     # `psignal_internal` in kern_sig.c).
-    while psutil_queries.is_active(pid):
-        time.sleep(0.001)
+    return bool(psutil_queries.is_active(pid))
 
 
 def rss_bytes(pid: int, *, portable: bool = False) -> int:

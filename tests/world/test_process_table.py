@@ -16,6 +16,7 @@ import pytest
 
 from kcluster.world import process_table
 from kcluster.world.process_table import ProcessExitWatcher
+from tests.support.waiting import wait_until
 
 native_and_portable = pytest.mark.parametrize("portable", [False, True])
 
@@ -214,3 +215,36 @@ def test_a_process_that_is_no_child_is_awaited_until_it_is_stopped() -> None:
         os.kill(pid, signal.SIGSTOP)
         process_table.await_suspended(pid)
         assert process_table.is_suspended(pid)
+
+
+BLOCKS_ITS_MAIN_THREAD = """
+import os, sys, threading
+threading.Thread(target=sys.stdin.read).start()
+# As after vfork(2), the caller waits for the exec of its child, and takes no SIGSTOP meanwhile.
+opens_fifo = (os.POSIX_SPAWN_OPEN, 0, sys.argv[1], os.O_RDONLY, 0)
+print(flush=True)
+os.posix_spawn(sys.executable, [sys.executable, "-c", ""], {}, file_actions=[opens_fifo])
+"""
+
+
+@pytest.mark.skipif(not process_table.IS_LINUX, reason="macOS suspends all threads at once")
+def test_a_pause_stops_the_other_threads_while_the_main_thread_is_blocked(tmp_path: Path) -> None:
+    fifo = tmp_path / "fifo"
+    os.mkfifo(fifo)
+    command = [sys.executable, "-c", BLOCKS_ITS_MAIN_THREAD, fifo]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as child:
+
+        def states() -> list[str]:
+            threads = Path(f"/proc/{child.pid}/task").iterdir()
+            return sorted((thread / "stat").read_text().split()[2] for thread in threads)
+
+        try:
+            child.stdout.readline()
+            wait_until(lambda: states() == ["D", "S"], "the main thread is blocked")
+            process_table.send_signal(child.pid, signal.SIGSTOP)
+            wait_until(lambda: states() == ["D", "T"], "the other thread is stopped")
+            assert not process_table.await_suspended(child.pid, timeout_s=0.01)
+        finally:
+            os.kill(child.pid, signal.SIGCONT)
+            fifo.write_bytes(b"")
+    assert child.returncode == 0, "no thread has kept a SIGSTOP for later"

@@ -22,7 +22,7 @@ from kcluster.observe.outages import OutageTracker
 from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot
 from kcluster.processes.datadir.journal import last_events
 from kcluster.supervisor_client.find import running_cluster
-from kcluster.supervisor_client.process_commands import process_names
+from kcluster.supervisor_client.process_commands import describe_pending_kills, process_names
 
 SETTLE_S: Final = 1.0
 """How long the notes wait for a change of the metadata that is about to come."""
@@ -74,10 +74,13 @@ class ProcessChangeNotes:
             return []
         try:
             snapshot = self._connections.snapshot()
+            pending_kills = describe_pending_kills(self._connections.control.describe())
         except UsageError:
             return []
         losses = describe_possible_loss(snapshot, since_ms=self._first_ms)
         warnings = [f"warning: {text}: {hint}" for text, hint in losses]
+        if pending_kills:
+            warnings.append(f"warning: {pending_kills}")
         return [*_describe_state(snapshot, ids, back_after_ms), *warnings]
 
     def _elected_ms(self, before: ClusterSnapshot, ids: Sequence[int]) -> float | None:

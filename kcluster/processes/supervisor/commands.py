@@ -171,6 +171,7 @@ class CommandHandler:
                     ],
                     drops_clients=supervisor.faults.drops_clients(id),
                     comes_back=supervisor.comes_back(id),
+                    has_got_sigkill=process.has_got_sigkill,
                 )
             )
         return c.Description(

@@ -56,6 +56,8 @@ class ServerProcess(msgspec.Struct, kw_only=True):
     """Whether this incarnation has been ready."""
     commanded_end: Literal["", "stopped", "killed"] = ""
     """The state after the process has ended, when a command causes the end; otherwise empty."""
+    has_got_sigkill: bool = False
+    """Whether the process has been sent SIGKILL, and has not exited yet."""
     ends_silently: bool = False
     """Whether the other processes are not told when this incarnation ends without a clean
     shutdown."""
@@ -133,6 +135,7 @@ class ServerProcess(msgspec.Struct, kw_only=True):
         Returns the time in ms until its restart, or None when it is not to be restarted. In state
         "starting" it is to be started at once."""
         self.pid = 0
+        self.has_got_sigkill = False
         self.endpoint = ""
         self.last_end = format_exit_status(status)
         if self.ends_silently and status != 0:

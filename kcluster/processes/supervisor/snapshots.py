@@ -19,9 +19,11 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.clock import monotonic_ms, wall_ms
 from kcluster.basics.process_ids import COORDINATOR, process_name
-from kcluster.errors import CorruptLogError, NotRunning, UsageError
+from kcluster.basics.wording import format_duration
+from kcluster.errors import CorruptLogError, NotRunning, TimedOut, UsageError
 from kcluster.processes.datadir import snapshot_files as files
 from kcluster.processes.supervisor.server_process import ServerProcess
+from kcluster.supervisor_client.process_commands import process_names
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.snapshot_messages import Seal
 from kcluster.world import platform, process_table
@@ -35,6 +37,10 @@ SEALED_BYTES_MIN: Final = 256 << 10
 
 SEAL_MS: Final = 1_000
 """How long a snapshot waits for brokers to begin new segments. It copies what is left."""
+
+SUSPEND_MS: Final = 8_000
+"""How long a snapshot waits until all processes are paused. The supervisor responds to nobody
+meanwhile, and its clients give up after 10 s."""
 
 
 class SnapshotCommands:
@@ -127,7 +133,8 @@ class SnapshotCommands:
     def _pause_all_processes(self) -> Iterator[None]:
         """Pause all server processes during the `with` block.
 
-        The supervisor's event loop waits, too, so no command can change their state."""
+        The supervisor's event loop waits, too, so no command can change their state. Raises
+        TimedOut if a process does not stop, because it could still change its files."""
         running = [
             process
             for id, process in sorted(self._supervisor.processes.items())
@@ -136,13 +143,24 @@ class SnapshotCommands:
         try:
             for process in running:
                 self._supervisor.signal(process, signal.SIGSTOP)
+            deadline = monotonic_ms() + SUSPEND_MS
             for process in running:
-                process_table.await_suspended(process.pid)
+                left_s = (deadline - monotonic_ms()) / 1000
+                if not process_table.await_suspended(process.pid, left_s):
+                    what = "the snapshot was not saved"
+                    why = (
+                        f"{process_names([process.id])} could not be paused within"
+                        f" {format_duration(SUSPEND_MS)}, probably because it waits for its disk"
+                    )
+                    directory = self._supervisor.workdir.data_dir(process.id)
+                    raise TimedOut(what, f"{why}; check the file system of {directory}")
             yield
         finally:
             # The brokers first, so that the coordinator finds their heartbeats.
             for process in reversed(running):
-                self._supervisor.signal(process, signal.SIGCONT)
+                # A paused process does not look suspended while it waits for its disk.
+                if process.state != "paused":
+                    self._supervisor.signal(process, signal.SIGCONT)
 
     # --- restore --------------------------------------------------------------------------
 

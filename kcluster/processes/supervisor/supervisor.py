@@ -71,7 +71,7 @@ from kcluster.wire.bus.servers import (
     Traced,
 )
 from kcluster.wire.bus.snapshot_messages import Sealed
-from kcluster.world import platform
+from kcluster.world import platform, process_table
 from kcluster.world.bus import Bus
 from kcluster.world.turn_driver import exit_on_bug
 
@@ -397,8 +397,8 @@ class Supervisor:
         Where the zygote reaps the process, the supervisor learns of the exit a moment later, but
         systems do not reuse a pid so soon."""
         if process.has_pid:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(process.pid, number)
+            process.has_got_sigkill |= number == signal.SIGKILL
+            process_table.send_signal(process.pid, number)
 
     def schedule_power_loss(self, process: ServerProcess) -> None:
         """Damage the files of a process as a power failure may, as soon as it has exited.

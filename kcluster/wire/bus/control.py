@@ -341,6 +341,8 @@ class ProcessInfo(msgspec.Struct, frozen=True):
     comes_back: bool | None = None
     """Whether the process runs, or will run without a command. None if an earlier release has
     started the cluster."""
+    has_got_sigkill: bool = False
+    """Whether the process has been sent SIGKILL, and has not exited yet."""
 
 
 class RegistryStatus(msgspec.Struct, frozen=True):
