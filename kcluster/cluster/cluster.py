@@ -560,7 +560,7 @@ class Cluster(OldClusterAliases):
     ) -> int:
         """End processes with a controlled shutdown.
 
-        A process that still runs after `timeout` is killed."""
+        A process that still runs after `timeout` is killed, with a UserWarning."""
         if broker is None and not role:
             raise ArgumentError(
                 "stop needs the processes to end",
@@ -580,7 +580,9 @@ class Cluster(OldClusterAliases):
         timeout: float = 30,
         **role: Unpack[RoleSelector],
     ) -> int:
-        """End processes with a controlled shutdown, all at once, and start them again."""
+        """End processes with a controlled shutdown, all at once, and start them again.
+
+        A process that still runs after `timeout` is killed, with a UserWarning."""
         ids = process_control.resolve_processes(self._local, broker, more, role)
         return process_control.send_command(
             self._local, c.Restart(ids, seconds_to_ms("timeout", timeout))
@@ -627,7 +629,9 @@ class Cluster(OldClusterAliases):
         for fault in injected:
             if not fault._belongs_to(self._local.control):
                 raise ArgumentError(f"heal: {fault!r} is not a fault of cluster {self.name}")
-        self._local.control.run_command(c.Heal([fault.number for fault in injected]))
+        done = self._local.control.run_command(c.Heal([fault.number for fault in injected]))
+        if done.warning:
+            warn_caller(done.warning)
 
     @checks_selection
     def evict(

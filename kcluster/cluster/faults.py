@@ -149,7 +149,10 @@ class Faults:
 
     def _send_command(self, command: c.OrdinaryCommand) -> c.Done:
         with self._connect() as control:
-            return control.run_command(command)
+            done = control.run_command(command)
+        if done.warning:
+            self._warn(done.warning)
+        return done
 
     def active(self) -> list[InjectedFault]:
         """Return the faults that are active, whoever has injected them."""
@@ -162,8 +165,6 @@ class Faults:
     def _inject(self, fault: Fault, duration: float | None) -> InjectedFault:
         fault.validate()  # The check of a scenario has no supervisor that would refuse the fault.
         done = self._send_command(c.SetFault(fault, seconds_to_ms("duration", duration)))
-        if done.warning:
-            self._warn(done.warning)
         [active_fault] = done.faults
         return InjectedFault(active_fault, self._send_command)
 

@@ -19,6 +19,7 @@ from kcluster.cluster.operations import kill
 from kcluster.cluster.process_lookup import RoleSelector
 from kcluster.cluster.process_selector import ProcessSelector
 from kcluster.cluster.timeout_error import ClusterTimeout
+from kcluster.cluster.user_warnings import warn_caller
 from kcluster.errors import ArgumentError, InvalidInput, TimedOut
 from kcluster.observe.failover_timeline import FailoverStep
 from kcluster.supervisor_client.process_commands import ProcessCommand
@@ -125,7 +126,8 @@ def _plan_kill(
 
 def send_command(connection: LocalConnection, command: ProcessCommand) -> int:
     """Have the supervisor carry out the command, and return the id of its first process."""
-    connection.control.run_command(command)
+    if warning := connection.control.run_command(command).warning:
+        warn_caller(warning)
     return process_id_for_json(command.ids[0], connection.first_id)
 
 

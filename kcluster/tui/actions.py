@@ -66,6 +66,8 @@ class ClusterAction:
     the string replaces `done`."""
     takes_down: bool = False
     """Whether the process is down after the action."""
+    result_is_warning: bool = False
+    """Whether a string that `carry_out` returns is a warning."""
 
 
 def _supervisor_action(
@@ -76,14 +78,20 @@ def _supervisor_action(
     success_text: str,
     broker: int = -1,
 ) -> ClusterAction:
-    """Return the action that sends `command` to the supervisor, as `kcluster WORDS` does."""
+    """Return the action that sends `command` to the supervisor, as `kcluster WORDS` does. A
+    warning of the supervisor replaces `success_text`."""
 
-    def send_command() -> object:
+    def send_command() -> str:
         with connect(view.name) as control:
-            return control.run_command(command, TIMEOUT_MS)
+            return control.run_command(command, TIMEOUT_MS).warning
 
     return ClusterAction(
-        _command_line(view, command_words), broker, progress_text, success_text, send_command
+        command=_command_line(view, command_words),
+        broker=broker,
+        doing=progress_text,
+        done=success_text,
+        carry_out=send_command,
+        result_is_warning=True,
     )
 
 

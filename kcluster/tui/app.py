@@ -257,7 +257,10 @@ class Top(App[str]):
                 view.add_command_event(f"failed: {problem}", action.broker)
             text = problem or result or action.done
             text = f"{view.name}: {text}" if view.is_external else text
-            view.show_note(text, "bad" if problem else "good")
+            if result and action.result_is_warning:
+                view.show_note(text, "warn")
+            else:
+                view.show_note(text, "bad" if problem else "good")
 
         start_action(
             action, lambda *outcome: self.call_in_event_loop(lambda: show_outcome(*outcome))

@@ -48,8 +48,13 @@ def _run_process_command(connections: ProcessConnections, command: ProcessComman
     """Send the command, and print the state of its processes and its effects afterwards."""
     notes = ProcessChangeNotes(connections)
     with show_log_recovery(connections.control):
-        connections.control.run_command(command)
-    output.success(f"{process_names(command.ids)}: {VERBS[type(command)].state}")
+        done = connections.control.run_command(command)
+    if done.warning:
+        output.warning(done.warning)
+    # A restart has reached its goal even after a kill, and a stop has not.
+    ids = [id for id in done.ids if id not in done.killed or not isinstance(command, c.Stop)]
+    if ids:
+        output.success(f"{process_names(ids)}: {VERBS[type(command)].state}")
     notes.print(command.ids, back_after_ms=command.for_ms if isinstance(command, c.Pause) else None)
 
 
@@ -126,6 +131,7 @@ def stop_broker(
     """Shut brokers down cleanly.
 
     Other brokers take over as leaders of their partitions first, so that clients can continue.
+    A broker that still runs after --timeout is killed, with a warning.
 
     \b
     kcluster stop-broker 2
@@ -152,6 +158,8 @@ def restart_broker(
     timeout: Timeout = "30s",
 ) -> None:
     """Shut brokers down cleanly and start them again.
+
+    A broker that still runs after --timeout is killed, with a warning.
 
     \b
     kcluster restart-broker 2

@@ -105,7 +105,9 @@ def stop_cluster(name: str, timeout_ms: int = 30_000, *, is_forced: bool = False
     try:
         with connect(name) as control:
             pid = recorded_supervisor_pid(directory)  # the file `lock` may be lost
-            control.run_command(c.Down(0 if is_forced else timeout_ms, is_forced))
+            done = control.run_command(c.Down(0 if is_forced else timeout_ms, is_forced))
+        if done.warning:
+            output.warning(f"cluster {name}: {done.warning}")
     except UsageError as refused:
         if not is_forced:
             raise

@@ -53,6 +53,8 @@ def heal(
     with ProcessConnections.for_cluster(cluster) as connections:
         with show_log_recovery(connections.control):
             result = connections.control.run_command(command)
+        if result.warning:
+            output.warning(result.warning)
         view = partial(_print_healed, result, connections.snapshot)
         display(output_format, view, healed=result.faults)
 

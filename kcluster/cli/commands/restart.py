@@ -59,9 +59,11 @@ def restart(
         with show_log_recovery(control) as line:
             if rolling:
                 on_restarted = partial(_print_restart_times, line)
-                steps = rolling_restart(connections, broker_ids, timeout_ms, on_restarted)
-            else:
-                control.run_command(c.Restart(broker_ids, timeout_ms))
+                steps = rolling_restart(
+                    connections, broker_ids, timeout_ms, on_restarted, warn=output.warning
+                )
+            elif warning := control.run_command(c.Restart(broker_ids, timeout_ms)).warning:
+                output.warning(warning)
         total_ms = round((time.monotonic() - begun) * 1000, 1)
     view = partial(output.success, f"{len(steps)} broker(s) restarted in {duration_text(total_ms)}")
     display(output_format, view, rolling=rolling, ms=total_ms, brokers=steps)

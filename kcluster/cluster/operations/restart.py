@@ -19,6 +19,7 @@ from kcluster.cluster.operations.reassign import check_brokers
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.process_lookup import partition_states
 from kcluster.cluster.timeout_error import ClusterTimeout
+from kcluster.cluster.user_warnings import warn_caller
 from kcluster.errors import Unhealthy
 from kcluster.observe.diagnosis.texts import explain_problems, format_way_back_of
 from kcluster.supervisor_client.directories import cluster_directory
@@ -48,14 +49,21 @@ def rolling_restart(
     ids: Sequence[int],
     timeout_ms: int,
     on_step: Callable[[RestartedBroker], None],
+    warn: Callable[[str], None] = warn_caller,
 ) -> list[RestartedBroker]:
-    """Restart these brokers one after another; without `ids`, all brokers.
+    """Restart these brokers one after another; without `ids`, all brokers. `warn` gets a text about
+    each broker that had to be killed.
 
     Before it stops a broker, it raises NotFound for an unknown id, and Unhealthy when a broker or
     the controller is not running, or when another rolling restart is in progress. Raises TimedOut
     when a step takes longer than `timeout_ms`."""
     control = connections.control
     name = connections.control.name
+
+    def stop(id: int) -> None:
+        if warning := control.run_command(c.Stop([id], timeout_ms)).warning:
+            warn(warning)
+
     with (cluster_directory(name) / "logs" / "restart.lock").open("a") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -69,7 +77,7 @@ def rolling_restart(
         for id in _processes_to_restart(connections, ids):
             # Another broker may have failed since the last step.
             _await_in_sync(connections, None, timeout_ms)
-            stop_ms = _measure_call_ms(control.run_command, c.Stop([id], timeout_ms))
+            stop_ms = _measure_call_ms(stop, id)
             start_ms = _measure_call_ms(control.run_command, c.Start([id], timeout_ms))
             in_sync_ms = _measure_call_ms(_await_in_sync, connections, id, timeout_ms)
             restarted.append(RestartedBroker(id, stop_ms, start_ms, in_sync_ms))

@@ -17,7 +17,7 @@ import msgspec
 
 from kcluster.basics.clock import monotonic_ms
 from kcluster.basics.process_ids import COORDINATOR, REGISTRY, bus_address_of_id, process_name
-from kcluster.basics.wording import broker_names
+from kcluster.basics.wording import broker_names, format_duration
 from kcluster.errors import InvalidInput, NotFound, NotRunning, UsageError
 from kcluster.observe.files.partition_names import stored_partitions
 from kcluster.processes.servers.server import FAULT_INJECTION, allows_disk_faults
@@ -99,9 +99,7 @@ class CommandHandler:
             case c.Stop():
                 return await self._stop_processes(command)
             case c.Restart():
-                self._require_way_back(command.ids)
-                await self._stop_processes(c.Stop(command.ids, command.timeout_ms))
-                return await self._start_processes(c.Start(command.ids, command.timeout_ms))
+                return await self._restart_processes(command)
             case c.Pause():
                 return self._pause_processes(command)
             case c.Resume():
@@ -121,9 +119,10 @@ class CommandHandler:
             case c.AdvanceClock():
                 return await self._clock.advance(command)
             case c.Down():
-                await supervisor.down(command.timeout_ms, is_forced=command.is_forced)
+                killed = await supervisor.down(command.timeout_ms, is_forced=command.is_forced)
                 self.ended.set()
-                return c.Done(sorted(supervisor.processes))
+                warning = _kill_warning(killed, command.timeout_ms)
+                return c.Done(sorted(supervisor.processes), warning=warning, killed=killed)
             case c.Follow():
                 return c.NewEvents(self.events_after(command.after))
 
@@ -344,13 +343,27 @@ class CommandHandler:
             # The event comes first: `kcluster why` looks for the cause before its effects.
             supervisor.record_event("chaos", "Asked", "stop requested", process, fields=fields)
             supervisor.request_stop(process, controlled=True)
+        killed = []
         if await self._await_exits(alive, monotonic_ms() + command.timeout_ms):
             for process in alive:
                 if process.is_stopping:
                     supervisor.signal(process, signal.SIGKILL)
+                    killed.append(process.id)
             await self._await_exits(alive, None)
         events += map(_exit_event, alive)
-        return c.Done(command.ids, events)
+        warning = _kill_warning(killed, command.timeout_ms)
+        return c.Done(command.ids, events, warning=warning, killed=killed)
+
+    async def _restart_processes(self, command: c.Restart) -> c.Done | c.Refused:
+        self._require_way_back(command.ids)
+        stop = await self._stop_processes(c.Stop(command.ids, command.timeout_ms))
+        try:
+            start = await self._start_processes(c.Start(command.ids, command.timeout_ms))
+        except StartFailed as failed:
+            refused = self._start_failure_response(failed)
+            why = "; ".join(filter(None, [refused.why, stop.warning]))
+            return msgspec.structs.replace(refused, why=why)
+        return msgspec.structs.replace(start, warning=stop.warning, killed=stop.killed)
 
     def _pause_processes(self, command: c.Pause) -> c.Done:
         processes = self._require_running(command.ids)
@@ -414,8 +427,7 @@ class CommandHandler:
             for broker in can_start
             if broker.has_stopped_logs and broker.state == "running"
         ]
-        if stopped:
-            await self._stop_processes(c.Stop(stopped, command.timeout_ms), {"is_repair": True})
+        stop = await self._stop_processes(c.Stop(stopped, command.timeout_ms), {"is_repair": True})
         stopped += [process.id for process in failed if process in can_start]
         if stopped:
             await self._start_processes(c.Start(stopped, command.timeout_ms))
@@ -426,7 +438,8 @@ class CommandHandler:
                 deadline = monotonic_ms() + command.timeout_ms
                 await supervisor.await_ready(registry.process, deadline, command.timeout_ms)
         ids = [process.id for process in paused] + stopped
-        return c.Done(ids, faults=[tracked.active_fault for tracked in healed])
+        ended_faults = [tracked.active_fault for tracked in healed]
+        return c.Done(ids, faults=ended_faults, warning=stop.warning, killed=stop.killed)
 
     async def _heal_expired_fault(self, number: int) -> None:
         """Heal a fault whose duration has passed.
@@ -550,6 +563,14 @@ class CommandHandler:
             why = f"{failed.reason}, with fault {faults[0].number}: {faults[0].text}"
             return c.Refused(what, why, self._command_hint(f"heal {faults[0].number}"))
         return c.Refused(what, failed.reason, self._way_back(process.id))
+
+
+def _kill_warning(ids: list[int], timeout_ms: int) -> str:
+    if not ids:
+        return ""
+    timeout = format_duration(timeout_ms)
+    was = "was" if len(ids) == 1 else "were"
+    return f"{process_names(ids)} did not shut down cleanly within {timeout}, and {was} killed"
 
 
 def _process_event(event: str, process: ServerProcess) -> c.ProcessEvent:

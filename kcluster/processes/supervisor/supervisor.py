@@ -154,14 +154,15 @@ class Supervisor:
         await self.metadata.await_all_leaders(monotonic_ms() + LED_TIMEOUT_MS)
         self.phase = "up"
 
-    async def down(self, timeout_ms: int, *, is_forced: bool = False) -> None:
+    async def down(self, timeout_ms: int, *, is_forced: bool = False) -> list[int]:
         """Stop the cluster.
 
         First elections and changes of ISRs are stopped (REP-8), then the brokers exit, then the
-        coordinator. Processes that have not exited in time are killed."""
+        coordinator. Processes that have not exited in time are killed. Returns their ids, which are
+        none with `is_forced`."""
         if self.phase == "stopping" and not is_forced:
             await self.wait_for_exit(self.processes)
-            return
+            return []
         self.phase = "stopping"
         self.faults.end_all("FaultEnded", "ended, because the cluster is being stopped")
         for handle in (*self._restarts.values(), *self._resumes.values()):
@@ -171,9 +172,8 @@ class Supervisor:
             process.commanded_end = process.commanded_end or "stopped"
         if self.registry is not None:
             await self.registry.kill()
-        if is_forced:
-            self._kill_all()
-        else:
+        late_ids = []
+        if not is_forced:
             for process in self.processes.values():
                 if process.state == "paused":
                     self.resume(process)
@@ -184,9 +184,11 @@ class Supervisor:
                 for id in group:
                     self.request_stop(self.processes[id], controlled=False)
                 await self.wait_for_exit(group, deadline)
-            self._kill_all()
+            late_ids = [id for id, process in sorted(self.processes.items()) if process.is_active]
+        self._kill_all()
         await self.wait_for_exit(self.processes)
         await self.compactors.wait_for_exit(self.processes)
+        return late_ids
 
     def running_brokers(self) -> list[ServerProcess]:
         brokers = (process for id, process in self.processes.items() if id != COORDINATOR)

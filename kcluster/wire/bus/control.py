@@ -448,7 +448,10 @@ class Done(msgspec.Struct, frozen=True, tag=True):
     is_active: bool = False
     """After `DescribeFault`, whether the fault is still active."""
     warning: str = ""
-    """After `SetFault`, why the fault has no effect for now."""
+    """After `SetFault`, why the fault has no effect for now. After a command that stops processes,
+    the text about `killed`."""
+    killed: list[int] = []
+    """The processes that were killed because they had not shut down within the timeout."""
 
 
 class ClockAdvanced(msgspec.Struct, frozen=True, tag=True):

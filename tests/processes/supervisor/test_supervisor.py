@@ -90,10 +90,19 @@ def test_a_broker_that_ignores_a_stop_is_killed_after_the_timeout(toys: Toys, ho
     cluster = toys(brokers=2).wait_up()
     pids = cluster.pids()
     with cluster.control() as control:
-        control.run_command(c.Stop([1], timeout_ms=50))
+        assert control.run_command(c.Stop([1], timeout_ms=50)).killed == [1]
         assert not is_alive(pids[1])
-        control.run_command(c.Down(timeout_ms=10_000))
+        assert control.run_command(c.Down(timeout_ms=10_000)).warning == ""
     assert cluster.launch.wait(20) == 0
+
+
+def test_a_restart_whose_start_fails_still_reports_its_kill(toys: Toys, home: Path) -> None:
+    misbehave(home, 1, "deaf")
+    cluster = toys(brokers=1).wait_up()
+    (home / "toys" / "broker-1" / "misbehave").write_text("slow")
+    with cluster.control() as control, pytest.raises(UsageError, match="did not start") as raised:
+        control.run_command(c.Restart([1], timeout_ms=50))
+    assert "within 50ms, and was killed" in raised.value.why
 
 
 def test_a_broker_killed_by_command_is_not_restarted(toys: Toys, home: Path) -> None:
