@@ -9,6 +9,7 @@ watch              keeps a snapshot up to date with what the processes send
 clients            which Kafka clients are connected to each broker
 resource_shortages what a broker has run out of, in words
 hanging            finds the open transactions that no coordinator will end
+silence            decides whether a watched broker has stopped responding
 held_back          open transactions that block read_committed consumers
 held_back_texts    describes those transactions in words
 metrics            a snapshot as Prometheus metrics

@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import time
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 
 import msgspec
 
@@ -51,6 +51,7 @@ from kcluster.supervisor_client.control import BusClient, ControlClient, running
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus import monitoring
 from kcluster.wire.bus import servers as bus
+from kcluster.world import process_table
 
 SECOND_REQUEST_MS = 3_000
 """The timeout of a second request to brokers that run but did not respond within REQUEST_MS."""
@@ -59,7 +60,8 @@ REQUEST_MS = 1_000
 """The timeout of a request. It is short because a paused process never responds."""
 
 READINGS_MAX = 3
-"""How often brokers are asked while a transaction seems to hang: `hanging.py` has three steps."""
+"""How often brokers are asked while a transaction seems to hang (`hanging.py` has three steps), or
+while processes change their states."""
 READING_PAUSE_S = 0.01
 """The pause between these readings, which gives them different times."""
 
@@ -107,17 +109,30 @@ def list_notices(reports: dict[int, BrokerReport]) -> list[str]:
 
 def request_snapshot(control: ControlClient, bus: BusClient) -> ClusterSnapshot:
     """Query all processes. Raises UsageError when the supervisor does not respond."""
-    description = control.describe(waits_for_packages=True)
-    states = [info.state for info in description.processes]
-    image = request_metadata_image(bus, states)
+    description, image = _request_processes_and_image(control, bus)
     partitions = PartitionStatusCache()
     for _ in range(READINGS_MAX):
-        reports = request_broker_reports(bus, states)
+        asked = _process_states(description)
+        reports = request_broker_reports(bus, asked)
+        if len(reports) < len(running_brokers(asked)):
+            # The wait has taken seconds, in which the broker may have been stopped or fenced.
+            description, image = _request_processes_and_image(control, bus)
         snapshot = build_snapshot(description, image, reports, partitions)
-        if not partitions.hanging.needs_reading:
+        if _process_states(description) == asked and not partitions.hanging.needs_reading:
             break
         time.sleep(READING_PAUSE_S)
     return snapshot
+
+
+def _request_processes_and_image(
+    control: ControlClient, bus: BusClient
+) -> tuple[c.Description, ClusterImage | None]:
+    description = control.describe(waits_for_packages=True)
+    return description, request_metadata_image(bus, _process_states(description))
+
+
+def _process_states(description: c.Description) -> list[bus.ProcessState]:
+    return [info.state for info in description.processes]
 
 
 def build_snapshot(
@@ -125,12 +140,14 @@ def build_snapshot(
     image: ClusterImage | None,
     reports: dict[int, BrokerReport],
     partitions: PartitionStatusCache | None = None,
+    silent_ids: Container[int] = (),
 ) -> ClusterSnapshot:
     """Combine the reports of all processes into one snapshot of the cluster.
 
-    `reports` has an entry for each broker that has ever responded. `partitions` is the cache of the
-    last snapshot, which saves work. Raises UsageError when an older version of kcluster has started
-    the cluster: its coordinator has another id.
+    `reports` has an entry for each broker that has ever responded, and `silent_ids` are those of
+    them that run but no longer respond. `partitions` is the cache of the last snapshot, which saves
+    work. Raises UsageError when an older version of kcluster has started the cluster: its
+    coordinator has another id.
     """
     brokers = {info.state.id: info for info in description.processes}
     coordinator = brokers.pop(COORDINATOR, None)
@@ -173,7 +190,13 @@ def build_snapshot(
             disabling_faults=coordinator.disabling_faults,
         ),
         brokers=[
-            _broker_status(info, registered.get(id), reports.get(id), partitions)
+            _broker_status(
+                info=info,
+                registration=registered.get(id),
+                report=reports.get(id),
+                partitions=partitions,
+                is_responding=id in reports and id not in silent_ids,
+            )
             for id, info in brokers.items()
         ],
         partitions=partitions.statuses,
@@ -477,6 +500,8 @@ def _broker_status(
     registration: BrokerImage | None,
     report: BrokerReport | None,
     partitions: PartitionStatusCache,
+    *,
+    is_responding: bool,
 ) -> BrokerStatus:
     id = info.state.id
     replicas = report.replicas.values() if report is not None else None
@@ -491,6 +516,7 @@ def _broker_status(
         unrecovered_bytes = total_bytes - done_bytes
         recovered_percent = 100 * done_bytes // max(total_bytes, 1)
     is_unfenced = registration is not None and not registration.is_fenced
+    is_silent = info.state.state == "running" and not is_responding
     return BrokerStatus(
         id=id,
         pid=info.state.pid or None,
@@ -523,6 +549,8 @@ def _broker_status(
         start_failure=info.start_failure,
         disabling_faults=info.disabling_faults,
         drops_clients=info.drops_clients,
+        is_silent=is_silent,
+        is_suspended=is_silent and process_table.is_suspended(info.state.pid),
     )
 
 

@@ -200,6 +200,11 @@ class BrokerStatus(msgspec.Struct, frozen=True):
     coordinator."""
     drops_clients: bool = False
     """Whether a fault keeps all its responses from clients."""
+    is_silent: bool = False
+    """Whether the broker runs, but does not respond to this client. Any other Kafka has
+    `external.silent` instead."""
+    is_suspended: bool = False
+    """Whether the broker is silent because of a SIGSTOP that no `pause-broker` has sent."""
 
     @property
     def has_responded(self) -> bool:

@@ -7,7 +7,8 @@
 Each push has a number, counted from 0. When a push is missing, the watcher starts a new request,
 whose first push contains everything. A request is a lease that the watcher renews, so that
 processes stop pushing soon after a watcher has ended. For a broker that is down, the snapshot has
-its last known state, or else what its files have.
+its last known state, or else what its files have. An idle broker pushes nothing, so the watcher
+also sends probes, to tell it from one that hangs.
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ from kcluster.observe.build_status import (
     build_snapshot,
     decode_image,
 )
+from kcluster.observe.silence import PROBE_S, SilenceDetector
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.supervisor_client.control import (
     RESPONSES,
@@ -78,6 +80,7 @@ class _WatchedProcess:
         self.expected = 0
         """The `number` of its next message."""
         self.requested_s = 0.0
+        self.silence = SilenceDetector()
 
     def send(self, message: bus.Message) -> None:
         envelope = bus.Envelope(0, 0, self.state.id, self.state.incarnation, message)
@@ -126,6 +129,7 @@ class ClusterWatch(ZmqClient):
         self._partitions = PartitionStatusCache()
         self._events: list[ClusterEvent] = []
         self._seen_s = 0.0
+        self._probed_s = 0.0
 
     def next_update(self) -> ClusterUpdate:
         """Return the next snapshot and events, one interval after the previous call, or at once
@@ -134,13 +138,14 @@ class ClusterWatch(ZmqClient):
         interval_s = self._interval_ms / 1000
         while True:
             self._renew_leases()
+            self._probe_brokers()
             due_s = self._seen_s + (min(SOON_S, interval_s) if self._has_new_state else interval_s)
             now_s = time.monotonic()
             if now_s >= due_s and self._can_build_snapshot(now_s):
                 break
             if now_s - self._received_s > SILENT_S or self._is_supervisor_gone(now_s):
                 raise supervisor_lost_error(self.name, self._pid)
-            wait_s = due_s - now_s if due_s > now_s else 0.01
+            wait_s = min(due_s - now_s, PROBE_S) if due_s > now_s else 0.01
             self._receive_pushes(max(1, int(wait_s * 1000)))
         self._seen_s = now_s
         self._has_new_state = False
@@ -149,7 +154,15 @@ class ClusterWatch(ZmqClient):
         assert self._description is not None
         self._lost_power.update(event.broker for event in events if event.event == "PowerLost")
         self._read_files_of_down_brokers(self._description)
-        snapshot = build_snapshot(self._description, self._image, self._reports, self._partitions)
+        snapshot = build_snapshot(
+            description=self._description,
+            image=self._image,
+            reports=self._reports,
+            partitions=self._partitions,
+            silent_ids={
+                id for (id, _), source in self._sources.items() if source.silence.is_silent
+            },
+        )
         return ClusterUpdate(snapshot, events)
 
     def _read_files_of_down_brokers(self, description: c.Description) -> None:
@@ -196,6 +209,18 @@ class ClusterWatch(ZmqClient):
             if now_s - source.requested_s > RENEW_S:
                 self._request_pushes(source, source.request)
         self._request_image_from_brokers(now_s)
+
+    def _probe_brokers(self) -> None:
+        now_s = time.monotonic()
+        if now_s - self._probed_s < PROBE_S:
+            return
+        self._probed_s = now_s
+        self._receive_pushes(0)  # Responses may have arrived while the caller was busy.
+        for (id, _), source in self._sources.items():
+            if id != COORDINATOR:
+                source.silence.on_probe()
+                # This request costs a broker nothing, and those of earlier releases know it.
+                source.send(monitoring.DescribeLags(0, positions=[]))
 
     def _request_pushes(self, process: _WatchedProcess, request: int) -> None:
         process.requested_s = time.monotonic()
@@ -263,6 +288,7 @@ class ClusterWatch(ZmqClient):
     def _receive_from(self, process: _WatchedProcess) -> None:
         while process.socket.poll(0):
             head, *payload = process.socket.recv_multipart()
+            process.silence.on_message()
             message = bus.decode(head).message
             if not isinstance(message, monitoring.Replicas | monitoring.Image):
                 continue

@@ -12,7 +12,11 @@ from kcluster.basics.process_ids import process_name
 from kcluster.basics.wording import pluralize
 from kcluster.errors import UsageError
 from kcluster.observe.build_status import request_snapshot
-from kcluster.observe.diagnosis.texts import describe_warnings, explain_problems
+from kcluster.observe.diagnosis.texts import (
+    describe_silent_brokers,
+    describe_warnings,
+    explain_problems,
+)
 from kcluster.processes.check_machine import OK, WARNING, WRONG, DoctorFinding
 from kcluster.processes.datadir import certificates
 from kcluster.processes.network.listeners import (
@@ -103,6 +107,8 @@ def _check_running_cluster(name: str, pid: int) -> Iterator[DoctorFinding]:
     else:
         problems, hint = explain_problems(snapshot)
         yield DoctorFinding(what, WRONG, f"{text}: {problems}", hint)
+    for id, text, hint in describe_silent_brokers(snapshot):
+        yield DoctorFinding(process_name(id), WRONG, text, hint)
     for text, hint in describe_warnings(snapshot):
         yield DoctorFinding(what, WARNING, text, hint)
     for notice in snapshot.notices:

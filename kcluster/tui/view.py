@@ -242,7 +242,8 @@ class View:
     def is_reachable(self, broker: BrokerStatus) -> bool:
         """Whether the broker runs, and the TUI can reach it."""
         external = self.external_status
-        return broker.state == "running" and (external is None or broker.id not in external.silent)
+        is_silent = broker.is_silent if external is None else broker.id in external.silent
+        return broker.state == "running" and not is_silent
 
     def role_of(self, replica: ReplicaStatus) -> ReplicaRole | Literal["paused"]:
         """Return the role of a replica, by what the TUI knows of its broker. The snapshot says

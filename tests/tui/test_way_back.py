@@ -224,3 +224,14 @@ def test_an_incomplete_verdict_shows_its_reason(tui: Tui, width: int, height: in
     )
     tui.app.view.load = LoadState("over", report=report, ended_ms=examples.NOON_MS - 300_000)
     assert "INCOMPLETE lost 0 the readers did not" in tui.words(width, height)
+
+
+def test_a_silent_broker_is_not_up_and_its_disk_is_the_next_step(tui: Tui) -> None:
+    snapshot = cluster()
+    first, *others = snapshot.brokers
+    tui.show(with_health(replace(snapshot, brokers=[replace(first, is_silent=True), *others])))
+    assert "2/3 brokers up" in tui.words()
+    assert "writes and reads get no response: " in tui.words()
+    assert "next: check the disk of broker 1, and then press h to repair" in tui.words()
+    assert "1 ▲ no response" in tui.words()
+    assert "broker 1 ▲ no response" in tui.words(120, 40)

@@ -85,9 +85,8 @@ def repair(cluster: ClusterName = DEFAULT_CLUSTER, timeout: wait.Timeout = None)
 
     The command returns when all replicas are in sync. Unlike `kcluster reset`, it keeps the topics,
     records, groups and settings, so an application can keep running between two tests. It
-    leaves three steps to you, and prints those that are needed: `kcluster reassign --throttle none`
-    removes a throttle, `kcluster restart-broker` restarts a broker that hangs, and
-    `kcluster transaction abort` ends a hanging transaction.
+    leaves two steps to you, and prints those that are needed: `kcluster reassign --throttle none`
+    removes a throttle, and `kcluster transaction abort` ends a hanging transaction.
 
     \b
     kcluster repair

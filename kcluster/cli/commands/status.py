@@ -189,7 +189,8 @@ def _render_status(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
     from rich.console import Group
     from rich.text import Text
 
-    silent = snapshot.external.silent if snapshot.external else {}
+    silent = {broker.id for broker in snapshot.brokers if broker.is_silent}
+    silent.update(snapshot.external.silent if snapshot.external else ())
     running = sum(node.state == "running" and node.id not in silent for node in snapshot.brokers)
     style = {"ok": "bold green", "degraded": "bold yellow"}.get(snapshot.health, "bold red")
     head = Text.assemble((snapshot.name, "bold"), "  ", (snapshot.health.upper(), style))
@@ -331,7 +332,7 @@ def _table_without_empty_columns(
 def _broker_state(broker: BrokerStatus) -> str:
     if broker.state == "running" and broker.is_fenced:
         return "fenced"
-    return broker.state
+    return "no response" if broker.is_silent else broker.state
 
 
 def _partition_table(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:

@@ -182,7 +182,7 @@ def _explain_present_state(
     partitions: Sequence[TopicPartition], cluster: str
 ) -> list[TopicPartition]:
     """Print the problems that these partitions have now, and the way back. Return those of them
-    that have a running leader."""
+    whose leader responds."""
     from kcluster.cluster.process_connections import ProcessConnections
     from kcluster.observe.diagnosis.texts import describe_partitions
 
@@ -196,8 +196,8 @@ def _explain_present_state(
     statuses = [status for status in snapshot.partitions if status.tp in wanted]
     for line in describe_partitions(snapshot, statuses):
         output.print_line(make_hints_runnable(line))
-    running = {broker.id for broker in snapshot.brokers if broker.state == "running"}
-    return [status.tp for status in statuses if status.leader in running]
+    responding = {b.id for b in snapshot.brokers if b.state == "running" and not b.is_silent}
+    return [status.tp for status in statuses if status.leader in responding]
 
 
 def _explain_followers(tp: TopicPartition, cluster: str) -> None:

@@ -32,9 +32,10 @@ def find_effects(snapshot: ClusterSnapshot) -> dict[Effect, list[PartitionStatus
     links = {fault.number for fault in snapshot.faults if fault.kind == "link"}
     cut_off = {b.id for b in snapshot.brokers if links.intersection(b.disabling_faults)} - down
     dropping = {broker.id for broker in snapshot.brokers if broker.drops_clients}
+    silent = {broker.id for broker in snapshot.brokers if broker.is_silent}
     by_effect: dict[Effect, list[PartitionStatus]] = {}
     for partition in snapshot.partitions:
-        if effect := _find_effect(partition, down, cut_off, dropping):
+        if effect := _find_effect(partition, down, cut_off, dropping, silent):
             by_effect.setdefault(effect, []).append(partition)
     return by_effect
 
@@ -71,11 +72,15 @@ def describe_availability(snapshot: ClusterSnapshot, most: int = NAMED_MAX) -> I
 
 
 def _find_effect(
-    partition: PartitionStatus, down: set[int], cut_off: set[int], dropping: set[int]
+    partition: PartitionStatus,
+    down: set[int],
+    cut_off: set[int],
+    dropping: set[int],
+    silent: set[int],
 ) -> Effect | None:
     """Return what happens to the requests for a partition and why, or None if they succeed. The
     brokers in `cut_off` run, but do not reach the coordinator. Those in `dropping` do not
-    reach clients."""
+    reach clients, and those in `silent` respond to nobody."""
     failed = {replica.broker for replica in partition.replicas if replica.role == "offline"}
     if partition.is_offline and any(replica.broker in cut_off for replica in partition.replicas):
         why = "because there is no leader, but a broker that is cut off may still act as one"
@@ -86,6 +91,8 @@ def _find_effect(
         return Effect("writes and reads get no response", "whose leader does not run")
     if partition.leader in dropping:
         return Effect("writes and reads get no response", "whose leader is cut off from clients")
+    if partition.leader in silent:
+        return Effect("writes and reads get no response", "whose leader does not respond")
     if partition.leader in failed:
         return Effect("writes and reads are refused", "because the log of the leader has failed")
     if partition.is_below_min_isr:
@@ -93,6 +100,8 @@ def _find_effect(
         return Effect("writes with acks=all are refused", why)
     if down.intersection(partition.isr):
         return Effect("writes with acks=all wait", "whose ISR has a broker that is down")
+    if silent.intersection(partition.isr):
+        return Effect("writes with acks=all wait", "whose ISR has a broker that does not respond")
     if failed.intersection(partition.isr):
         return Effect("writes with acks=all wait", "whose ISR has a log that has failed")
     if partition.stalled_by:

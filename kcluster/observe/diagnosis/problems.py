@@ -28,6 +28,12 @@ from kcluster.wire.bus.servers import ProcessStateName
 ENDED: Final[tuple[ProcessStateName, ...]] = ("stopped", "killed", "failed")
 """The states of processes that can be started."""
 
+SILENT: Final = "runs but does not respond"
+
+AFTER_FAULT_MS: Final = 3_000
+"""For so long after the end of a fault, a silent broker needs no advice: a watcher takes two probes
+to see that it responds again."""
+
 
 class Kind(enum.Enum):
     NO_LEADER = enum.auto()
@@ -66,6 +72,8 @@ class Problem(msgspec.Struct, frozen=True):
     """The partitions that need an unclean election if the user cannot remove that cause."""
     released_text: str = ""
     """The text of earlier releases, if `text` was reworded since."""
+    user_task: str = "remove the cause"
+    """What the user has to do if the problem `needs_user`."""
 
     @property
     def text_for_programs(self) -> str:
@@ -190,6 +198,8 @@ class _Diagnosis:
     def _own_steps(self, id: int) -> Iterator[Step]:
         process = self._processes[id]
         needs_restart = self._needs_restart(id)
+        if blocking_faults := self._blocking_faults(id):
+            yield Step(Action.HEAL, tuple(blocking_faults))
         if process.disabling_faults:
             is_restarted = id in self._with_failed_logs and not needs_restart
             restarted_ids = (id,) if is_restarted else ()
@@ -202,15 +212,33 @@ class _Diagnosis:
             yield Step(Action.RESTART, (id,))
 
     def _needs_restart(self, id: int) -> bool:
-        """Whether a running broker has to be restarted: it hangs without a fault, or one of its
-        logs has failed (INV-15)."""
+        """Whether a running broker has to be restarted: another program has suspended it, or one of
+        its logs has failed (INV-15)."""
         broker = self._brokers.get(id)
-        if broker is None or broker.state != "running":
+        if broker is None or broker.state != "running" or self._is_blocked(id):
             return False
         if id not in self._with_failed_logs:
-            return self._has_metadata and not broker.has_responded and not self._snapshot.faults
+            return self._has_metadata and broker.is_suspended and not self._snapshot.faults
         # The end of a disk fault restarts the broker, provided that it can register.
         return not self._has_disk_fault(broker) or self._coordinator.state in ENDED
+
+    def _is_blocked(self, id: int) -> bool:
+        """Whether a broker is silent although its process is not suspended. It then usually waits
+        for its disk, and a restart would wait for that disk too."""
+        broker = self._brokers.get(id)
+        if broker is None or not self._has_metadata:
+            return False
+        return broker.is_silent and not broker.is_suspended
+
+    def _blocking_faults(self, id: int) -> list[int]:
+        """Return the numbers of the faults of a broker's disk, if that broker is blocked."""
+        if not self._is_blocked(id):
+            return []
+        return [
+            fault.number
+            for fault in self._snapshot.faults
+            if fault.kind == "disk" and (fault.brokers is None or id in fault.brokers)
+        ]
 
     def _has_disk_fault(self, broker: BrokerStatus) -> bool:
         return any(
@@ -223,7 +251,7 @@ class _Diagnosis:
             if not (condition := self._describe_condition(id)):
                 continue
             released_condition = self._describe_condition(id, _released_state_phrase)
-            yield Problem(
+            problem = Problem(
                 kind=Kind.PROCESS,
                 text=f"{process_names([id])} {condition}",
                 released_text=f"{process_names([id])} {released_condition}",
@@ -232,6 +260,25 @@ class _Diagnosis:
                 needs_user=bool(process.start_failure) and self._is_stuck(id),
                 process_id=id,
             )
+            yield self._blame_disk(problem, self._brokers[id]) if self._is_blocked(id) else problem
+
+    def _blame_disk(self, problem: Problem, broker: BrokerStatus) -> Problem:
+        """Return the problem of a blocked broker, with the fault or the disk as its cause."""
+        fenced = "is fenced, and " if broker.is_fenced is not False else ""
+        text = f"broker {broker.id} {fenced}{SILENT}"
+        if faults := self._blocking_faults(broker.id):
+            numbers = join_with_and(sorted({*faults, *broker.disabling_faults}))
+            waits_for = f"the end of fault {numbers}"
+            return msgspec.structs.replace(problem, text=text, waits_for=waits_for)
+        if self._snapshot.at_ms - self._snapshot.fault_ended_ms < AFTER_FAULT_MS:
+            return msgspec.structs.replace(problem, text=text)
+        return msgspec.structs.replace(
+            problem,
+            text=f"{text}: the disk of {broker.data_dir} may hang",
+            waits_for="",
+            needs_user=True,
+            user_task=f"check the disk of broker {broker.id}",
+        )
 
     def _describe_condition(self, id: int, phrase_of: Callable[[str], str] = state_phrase) -> str:
         """Return what is wrong with a process, such as "was killed", or "" if nothing is."""
@@ -250,7 +297,7 @@ class _Diagnosis:
             return ""
         if broker.is_fenced is not False:
             return "is fenced"
-        return "" if broker.has_responded else "runs but does not respond: see its log"
+        return f"{SILENT}: see its log" if broker.is_silent else ""
 
     def _describe_obstacle(self, id: int) -> str:
         """Return what keeps a process from working, apart from its own state."""

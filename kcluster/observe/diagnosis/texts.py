@@ -63,6 +63,11 @@ def format_steps(steps: Sequence[Step], options: str = "") -> str:
     return " && ".join(step.command_line(options) for step in steps)
 
 
+def describe_user_tasks(problems: Sequence[Problem]) -> str:
+    """Return what only the user can do, such as "check the disk of broker 2"; empty for nothing."""
+    return ", ".join(dict.fromkeys(problem.user_task for problem in problems if problem.needs_user))
+
+
 def describe_way_back(problems: Sequence[Problem]) -> Iterator[str]:
     """Yield a line for each step that the user has to take, or say that there is none."""
     steps = way_back(problems)
@@ -70,8 +75,8 @@ def describe_way_back(problems: Sequence[Problem]) -> Iterator[str]:
         yield f"{'next' if step is steps[0] else 'then'}: {format_steps([step])}"
     if any(step.action is Action.ABORT for step in steps):
         yield ABORT_WARNING
-    if any(problem.needs_user for problem in problems):
-        yield "no command fixes all of this: remove the cause, and then run kcluster repair"
+    if tasks := describe_user_tasks(problems):
+        yield f"no command fixes all of this: {tasks}, and then run kcluster repair"
     elif problems and not steps:
         yield "the cluster is recovering, and needs no command"
     if names := [str(tp) for problem in problems for tp in problem.last_resort]:
@@ -106,6 +111,20 @@ def explain_problems(snapshot: ClusterSnapshot) -> tuple[str, str]:
     why = "; ".join(texts) or "the cluster reports no problem"
     options = f" -c {snapshot.name}" if snapshot.external is None else ""
     return why, format_steps(way_back(problems), options) or f"kcluster status{options}"
+
+
+def describe_silent_brokers(snapshot: ClusterSnapshot) -> Iterator[tuple[int, str, str]]:
+    """Yield the id of each silent broker, its problem with the partitions that it leads, and what
+    the user can do."""
+    silent = {broker.id for broker in snapshot.brokers if broker.is_silent}
+    for problem in diagnose(snapshot):
+        if (id := problem.process_id) is None or id not in silent:
+            continue
+        text = describe_problem(problem)
+        if led := [partition for partition in snapshot.partitions if partition.leader == id]:
+            text += f"; it leads {partition_names(led)}"
+        steps = format_steps(problem.steps, f" -c {snapshot.name}")
+        yield id, text, describe_user_tasks([problem]) or steps
 
 
 def describe_possible_loss(

@@ -8,7 +8,12 @@ from collections.abc import Iterable, Sequence
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import pluralize, short_duration
 from kcluster.observe.diagnosis.problems import Kind
-from kcluster.observe.diagnosis.texts import describe_problem, describe_step, format_steps
+from kcluster.observe.diagnosis.texts import (
+    describe_problem,
+    describe_step,
+    describe_user_tasks,
+    format_steps,
+)
 from kcluster.observe.held_back_texts import partitions_by_transaction
 from kcluster.observe.snapshot import (
     BrokerStatus,
@@ -140,9 +145,11 @@ def _next_step_line(view: View, width: int) -> Line:
         row.add("press ").add("h", "key")
         text = f" to {'; then '.join(map(describe_step, view.steps))}"
     elif view.needs_user and view.is_read_only:
-        text = f"remove the cause, and then run kcluster repair -c {view.name}"
+        text = f"{describe_user_tasks(view.diagnosis)}, and then run kcluster repair -c {view.name}"
     elif view.needs_user:
-        row.add("no key removes the cause; when you have, press ").add("h", "key")
+        then = ", and then press "
+        room = width - row.width - len(f"{then}h to repair")
+        row.add(shorten(describe_user_tasks(view.diagnosis), room) + then).add("h", "key")
         text = " to repair"
     elif view.diagnosis:
         waits = (problem.waits_for for problem in view.diagnosis if problem.waits_for)
@@ -278,6 +285,8 @@ def state_label(
     match status.state:
         case "running" if getattr(status, "is_fenced", False):
             return symbols.warns, "fenced", "warn"
+        case "running" if getattr(status, "is_silent", False):
+            return symbols.warns, "no response", "warn"
         case "running":
             return symbols.up, "up", "good"
         case "starting":

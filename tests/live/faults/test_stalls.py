@@ -83,3 +83,42 @@ def test_a_fencing_names_the_stall_that_no_command_has_caused(cluster, orders):
         process.resume()
     wait_until(lambda: "it did not run for" in why(cluster), "the cause in why")
     assert "cause not in the journal" not in why(cluster)
+
+
+def test_a_leader_that_waits_for_its_disk_is_named_until_the_fault_is_healed(cluster, orders):
+    leader = leader_of(cluster)
+    commands = [["status"], ["why", "orders-0"], ["doctor"]]
+
+    def run(*words):
+        return asyncio.to_thread(kcluster, *words, "-c", cluster.name)
+
+    async def watch_the_wait(producer):
+        watch = WatchFeed(cluster.name)
+        watch.start()
+        app = TuiLauncher(watch).create_app()
+        async with app.run_test(size=(120, 40)) as pilot:
+            screen = Screen(app, pilot)
+            await screen.until_seen("3/3 brokers up")
+            cluster.fault.disk(leader, slow=10, topic="orders")
+            producer.send("orders", "third")
+            producer.flush(0.2)
+            results = await asyncio.gather(*(run(*words) for words in commands))
+            await screen.until_seen(f"broker {leader} ▲ no response")
+            assert "writes and reads get no response: orders-0" in screen.text
+            assert (await run("heal", "1")).returncode == 0
+            await screen.until_seen("HEALTHY  3/3 brokers up")
+        return [result.stdout for result in results]
+
+    with contextlib.closing(cluster.producer()) as producer:
+        producer.send("orders", "second")
+        producer.flush()
+        status, explanation, doctor = asyncio.run(watch_the_wait(producer))
+        producer.flush()
+    for text in (status, explanation, doctor):
+        assert f"broker {leader} runs but does not respond, waiting for the end of fault 1" in text
+        assert " heal 1" in text
+        assert "restart" not in text
+    assert "writes and reads get no response: orders-0" in status
+    assert "writes and reads get no response: orders-0" in explanation
+    assert "it leads orders-0" in doctor
+    assert leader_of(cluster) == leader
