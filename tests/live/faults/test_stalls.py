@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 
 import psutil
 import pytest
@@ -116,7 +117,7 @@ def test_a_leader_that_waits_for_its_disk_is_named_until_the_fault_is_healed(clu
         producer.flush()
     for text in (status, explanation, doctor):
         assert f"broker {leader} runs but does not respond, waiting for the end of fault 1" in text
-        assert " heal 1" in text
+        assert re.search(r"(next|try): .* heal( -c \S+)? 1\b", text)
         assert "restart" not in text
     assert "writes and reads get no response: orders-0" in status
     assert "writes and reads get no response: orders-0" in explanation
