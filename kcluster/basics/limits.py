@@ -79,7 +79,7 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     """Most records of one batch that a broker decompresses. This many take 200 ms."""
     follower_credit_bytes: int = 4 << 20
     """Most bytes of records that were pushed to one follower broker and are not acknowledged
-    yet."""
+    yet. A leader whose own disk is slow allows up to 16 times as many."""
     bus_message_bytes: int = 128 << 20
     """Largest size of one ZeroMQ frame, and of all payload frames of one message."""
     bus_frames: int = 20_000

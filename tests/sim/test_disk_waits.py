@@ -17,6 +17,7 @@ from kcluster.sim.clients.sim_client import SimClient, SimProducer
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.liveness_phase import LivenessPhase
 from kcluster.sim.mutants.catalog import ALL_MUTANTS
+from kcluster.sim.network import MessageLoss
 from kcluster.sim.random_options import SETTINGS
 from kcluster.sim.scheduler import MS
 from kcluster.sim.simulation import Simulation
@@ -106,6 +107,32 @@ def test_a_stalled_broker_that_hears_no_controller_replicates_and_serves_nobody(
     orders.cluster.run(CONFIRMATION_WAIT_MS + 200)
     assert [sent.outcome for sent in orders.client.history.sends] == [OK]
     assert not orders.cluster.processes[2].broker.state.may_serve
+
+
+def test_a_slow_broker_serves_although_its_link_to_the_controller_is_slow_too() -> None:
+    orders = Orders()
+    slow_link = MessageLoss(("HeartbeatReply",), COORDINATOR, 1, late_us=(1_200 * MS, 1_200 * MS))
+    orders.cluster.network.losses.append(slow_link)
+    orders.client.run_task(create_topic(orders.client, "other", 1, 3, assignments=[[2, 1, 3]]))
+    orders.cluster.run(2_000)
+    other = TopicPartition("other", 0)
+    orders.client.leaders[other] = 2
+    pushes = SimProducer(orders.client, other, acks=0, is_idempotent=False, pause_ms=(50, 100))
+    orders.client.run_task(pushes.produce_loop())
+    orders.cluster.set_write_delay(1, 4_000 * MS)
+    orders.cluster.run(5_000)
+    state = orders.cluster.processes[1].broker.state
+    assert not state.may_serve
+    orders.cluster.run_until(lambda: state.may_serve, 15_000, "the broker is confirmed")
+
+
+def test_the_followers_of_a_slow_leader_keep_up_with_more_than_their_credit() -> None:
+    orders = Orders()
+    orders.cluster.processes[1].broker.outgoing.credit_bytes = 1_000
+    orders.cluster.set_write_delay(1, 1_000 * MS)
+    orders.write_steadily()
+    orders.cluster.run(30_000)
+    assert [trace for trace in orders.traces if isinstance(trace, t.FellBehind)] == []
 
 
 def run_liveness_phase(delay_ms: int, monkeypatch: pytest.MonkeyPatch) -> list[SimClient]:

@@ -7,9 +7,9 @@ make the controller's confirmation worthless before it is read. So the broker ha
 writes nothing, while the confirmation is under way. The next turn then begins with the controller's
 messages, so that the broker has the newest metadata and may serve all requests of that turn.
 
-If the controller does not respond within `CONFIRMATION_WAIT_MS`, the broker handles the events all
-the same. It then replicates, but serves no client. The senders limit what can arrive in that time:
-leaders by their credit, and the TCP server by `queued.max.request.bytes`.
+If the controller's response is overdue (`CONFIRMATION_WAIT_MS`), the broker handles the events all
+the same. It then replicates, but serves no client. What can arrive until then is limited by the
+credit of each leader, and by `queued.max.request.bytes`.
 """
 
 from __future__ import annotations

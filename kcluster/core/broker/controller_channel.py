@@ -43,7 +43,9 @@ if TYPE_CHECKING:
 REGISTER_RETRY_MS: Final = 200
 
 CONFIRMATION_WAIT_MS: Final = 1000
-"""How long a broker that was stalled handles no other event while it waits for the controller."""
+"""How long a broker that was stalled handles no other event while it waits for the controller.
+If it stalls again without a confirmation, it waits twice as long, up to a session, because the link
+to the controller may be slow too."""
 
 CHANGES_PER_REQUEST: Final = 1000
 """How many partitions one AlterPartition message may have."""
@@ -78,6 +80,7 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
     """The number of the last heartbeat."""
     _asked_nonce: int = 0
     """The first heartbeat whose response ends `BrokerState.awaits_confirmation`."""
+    _confirmation_wait_ms: int = CONFIRMATION_WAIT_MS
     _proposals: dict[int, list[tuple[Replica, LeaderState, IsrProposal]]] = {}
     _is_registering: bool = False
     _refusal: str = ""
@@ -145,10 +148,15 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
     def on_process_stall(self, turn: Turn) -> None:
         """Stop serving clients until the controller has responded to a new heartbeat, because this
         process was stalled for longer than its session timeout (INV-19)."""
+        wait_ms = CONFIRMATION_WAIT_MS
+        if self._state.awaits_confirmation:
+            session_ms = self._state.settings.int("broker.session.timeout.ms")
+            wait_ms = max(wait_ms, min(2 * self._confirmation_wait_ms, session_ms))
+        self._confirmation_wait_ms = wait_ms
         self._state.awaits_confirmation = True
         self._asked_nonce = self._nonce + 1
         self.send_heartbeat(turn)
-        turn.set_timer(CONFIRMATION_WAIT_MS, ConfirmationOverdue(self._asked_nonce))
+        turn.set_timer(wait_ms, ConfirmationOverdue(self._asked_nonce))
 
     def ends_confirmation_wait(self, event: Event) -> bool:
         """Whether the event is the response to a heartbeat after the last stall, or says that this

@@ -14,14 +14,14 @@ may have an effect any more: a late marker would end the next transaction of the
 broker serves the Kafka requests of another broker at once and in order, or never.
 
 Behind a slow disk, every response may take longer than `RESPONSE_MS`, and no repetition would ever
-succeed. So the time limit grows with the time that a broker's last response has taken, even if that
-response came too late.
+succeed. So a request waits longer if the other broker has just responded slowly, even too late, and
+is not fenced.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.core.turn import MessageReceived, Turn
@@ -38,11 +38,15 @@ RESPONSE_MS: Final = 3_000
 """How long a broker waits for a response from another broker."""
 
 SLOW_RESPONSE_FACTOR: Final = 4
-"""A broker waits at least this many times as long as the last response has taken. A marker needs
-more turns of the other broker than some other requests."""
+"""A request waits this many times as long as the last response has taken. A marker needs more turns
+of the other broker than some other requests."""
 
 SLOW_RESPONSE_MAX_MS: Final = 30_000
-"""The longest wait for a slow broker. This is the default of Kafka's `request.timeout.ms`."""
+"""The longest wait for a slow broker, and how long a slow response is remembered. This is the
+default of Kafka's `request.timeout.ms`."""
+
+RECHECK_MS: Final = 250
+"""How often an overdue request checks whether it should still wait for a slow broker."""
 
 SEND_TIMES_KEPT: Final = 1000
 """How many requests without a response are remembered, to measure the time of a late response."""
@@ -58,9 +62,15 @@ class OpenBusRequest(Waiter):
     correlation: int
     broker_id: int
     done: OnPayload
+    sent_ms: int
 
     def expire(self, turn: Turn) -> None:
-        self.requests.finish_request(turn, self, None)
+        self.requests.on_overdue(turn, self)
+
+
+class ResponseTime(NamedTuple):
+    took_ms: int
+    arrived_ms: int
 
 
 class InterBrokerClient:
@@ -72,8 +82,8 @@ class InterBrokerClient:
         """The requests that wait for a response, by correlation id."""
         self._sent_ms: dict[int, int] = {}
         """When the last requests that have no response were sent, by correlation id."""
-        self._response_ms: dict[int, int] = {}
-        """How long the last response of each broker has taken, by broker id."""
+        self._last_responses: dict[int, ResponseTime] = {}
+        """The time of the last response of each broker, by broker id."""
         self._next_number = state.first_number
 
     def send(
@@ -119,12 +129,11 @@ class InterBrokerClient:
         # Correlation ids have 32 bits, with a sign. A late response to the previous incarnation
         # must not be taken for a response to this incarnation.
         correlation = ((self._state.incarnation & 0x7FF) << 20) | (number & 0xFFFFF)
-        open_request = self._open[correlation] = OpenBusRequest(self, correlation, broker_id, done)
+        open_request = OpenBusRequest(self, correlation, broker_id, done, sent_ms=turn.now_ms)
+        self._open[correlation] = open_request
         self._sent_ms[correlation] = turn.now_ms
         if len(self._sent_ms) > SEND_TIMES_KEPT:
             del self._sent_ms[next(iter(self._sent_ms))]
-        slow_wait_ms = SLOW_RESPONSE_FACTOR * self._response_ms.get(broker_id, 0)
-        wait_ms = max(wait_ms, min(slow_wait_ms, SLOW_RESPONSE_MAX_MS))
         self._deadlines.add(turn, 1 if self._peers.is_dead(broker_id) else wait_ms, open_request)
         return number, correlation
 
@@ -139,13 +148,26 @@ class InterBrokerClient:
         else:
             correlation = int.from_bytes(payload[: SIZE.size], "big")
         if correlation in self._sent_ms:
-            self._response_ms[received.source] = turn.now_ms - self._sent_ms.pop(correlation)
+            took_ms = turn.now_ms - self._sent_ms.pop(correlation)
+            self._last_responses[received.source] = ResponseTime(took_ms, arrived_ms=turn.now_ms)
         waiting = self._open.get(correlation)
         if waiting is not None and waiting.broker_id == received.source:
             self.finish_request(turn, waiting, payload)
 
+    def on_overdue(self, turn: Turn, open_request: OpenBusRequest) -> None:
+        """End a request without a response, unless its broker is known to be slow."""
+        broker_id = open_request.broker_id
+        last = self._last_responses.get(broker_id)
+        if last is not None and self._state.image.is_alive(broker_id):
+            expected_ms = open_request.sent_ms + SLOW_RESPONSE_FACTOR * last.took_ms
+            known_since_ms = min(open_request.sent_ms, last.arrived_ms)
+            if turn.now_ms < min(expected_ms, known_since_ms + SLOW_RESPONSE_MAX_MS):
+                self._deadlines.add(turn, RECHECK_MS, open_request)
+                return
+        self.finish_request(turn, open_request, None)
+
     def on_broker_died(self, broker_id: int, turn: Turn) -> None:
-        self._response_ms.pop(broker_id, None)
+        self._last_responses.pop(broker_id, None)
         for waiting in [sent for sent in self._open.values() if sent.broker_id == broker_id]:
             self.finish_request(turn, waiting, None)
 

@@ -54,6 +54,12 @@ if TYPE_CHECKING:
     from kcluster.core.log.partition_log import PartitionLog
     from kcluster.core.replication.replica import Replica
 
+WAIT_PER_CREDIT_MS: Final = 200
+CREDITS_MAX: Final = 16
+"""A leader with a slow disk pushes once for each wait, and reads the acknowledgement two waits
+later. So each `WAIT_PER_CREDIT_MS` of its last waits adds one credit, up to this number. Its
+followers would otherwise fall behind at a few MB/s."""
+
 URGENT_MS: Final = 10
 PROBE_MS: Final = 500
 """How long the last push of a stream may be unacknowledged before the leader sends a probe."""
@@ -310,8 +316,10 @@ class OutgoingStreams:
         size = 0
         queue = peer.queue
         throttles = self.throttles
+        credits = _count_credits(turn) if turn.long_turns else 1
+        read_bytes_max = credits * self._max_read_bytes
         for _ in range(len(queue)):
-            credit = self.credit_bytes - peer.unacknowledged_bytes
+            credit = credits * self.credit_bytes - peer.unacknowledged_bytes
             stream = queue[0]
             limits = throttles.buckets_for(stream.leader, peer.broker_id) if throttles.is_on else ()
             for limit in limits:
@@ -330,7 +338,7 @@ class OutgoingStreams:
                 continue
             before = len(frames)
             try:
-                taken_bytes = self._collect_batches(stream, credit, entries, frames)
+                taken_bytes = self._collect_batches(stream, credit, read_bytes_max, entries, frames)
                 size += taken_bytes
                 for limit in limits:
                     limit.take(taken_bytes)
@@ -382,7 +390,12 @@ class OutgoingStreams:
         return PushEntry(stream.id, base_offset, size, high_watermark, log_start, compacted_end)
 
     def _collect_batches(
-        self, stream: PushStream, credit: int, entries: list[PushEntry], frames: list[Buffer]
+        self,
+        stream: PushStream,
+        credit: int,
+        read_bytes_max: int,
+        entries: list[PushEntry],
+        frames: list[Buffer],
     ) -> int:
         """Add the batches that may be pushed on this stream now. Returns their size in bytes."""
         leader = stream.leader
@@ -400,7 +413,7 @@ class OutgoingStreams:
             if taken_bytes:
                 return taken_bytes
         data, end = stream.replica.log.read_bytes(
-            stream.pushed_end, min(self._max_read_bytes, credit), leader.position
+            stream.pushed_end, min(read_bytes_max, credit), leader.position
         )
         if data:
             if is_empty_batch_before(data, stream.pushed_end):
@@ -423,6 +436,11 @@ class OutgoingStreams:
         stream.pushed_end = end
         stream.in_flight.append((end, size))
         stream.peer.unacknowledged_bytes += size
+
+
+def _count_credits(turn: Turn) -> int:
+    waited_ms = turn.add_own_waits(PROBE_MS) - PROBE_MS
+    return min(1 + waited_ms // WAIT_PER_CREDIT_MS, CREDITS_MAX)
 
 
 def _cause_to_copy_again(replica: Replica, follower: int, entry: OpenStreamEntry) -> str:

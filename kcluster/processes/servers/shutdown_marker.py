@@ -23,6 +23,11 @@ BOOT_ID_FILE = ".kcluster_boot_id"
 _LOSSY = "\nlossy"
 
 
+def has_ended_uncleanly(directory: Path) -> bool:
+    """Whether a broker that has exited has run in this directory, and has left no marker."""
+    return (directory / BOOT_ID_FILE).exists() and not (directory / CLEAN_MARKER).exists()
+
+
 def detect_restart_kind(directory: Path, boot_id: str) -> RestartKind:
     """Return how the broker last stopped. Call it once at each start, while the directory is
     locked. The broker removes the marker before it writes anything else.

@@ -21,6 +21,7 @@ from kcluster.basics.wording import broker_names, format_duration
 from kcluster.errors import InvalidInput, NotFound, NotRunning, UsageError
 from kcluster.observe.files.partition_names import stored_partitions
 from kcluster.processes.servers.server import FAULT_INJECTION, allows_disk_faults
+from kcluster.processes.servers.shutdown_marker import has_ended_uncleanly
 from kcluster.processes.supervisor.advance_clock import ClockCommands
 from kcluster.processes.supervisor.event_recorder import Fields
 from kcluster.processes.supervisor.installation import InstallationWatch
@@ -351,7 +352,16 @@ class CommandHandler:
                     killed.append(process.id)
             await self._await_exits(alive, None)
         events += map(_exit_event, alive)
-        warning = _kill_warning(killed, command.timeout_ms)
+        # A broker gives up on syncs that take too long. One with a failed log never stops cleanly.
+        unsynced = [
+            process.id
+            for process in alive
+            if process.id not in killed
+            and not (process.is_active or process.has_stopped_logs)
+            and has_ended_uncleanly(supervisor.workdir.data_dir(process.id))
+        ]
+        warnings = [_kill_warning(killed, command.timeout_ms), _unsynced_warning(unsynced)]
+        warning = "; ".join(filter(None, warnings))
         return c.Done(command.ids, events, warning=warning, killed=killed)
 
     async def _restart_processes(self, command: c.Restart) -> c.Done | c.Refused:
@@ -571,6 +581,12 @@ def _kill_warning(ids: list[int], timeout_ms: int) -> str:
     timeout = format_duration(timeout_ms)
     was = "was" if len(ids) == 1 else "were"
     return f"{process_names(ids)} did not shut down cleanly within {timeout}, and {was} killed"
+
+
+def _unsynced_warning(ids: list[int]) -> str:
+    if not ids:
+        return ""
+    return f"the shutdown of {process_names(ids)} was not clean, because not all logs were synced"
 
 
 def _process_event(event: str, process: ServerProcess) -> c.ProcessEvent:

@@ -78,6 +78,9 @@ from kcluster.world.turn_driver import exit_on_bug
 REASON_MS = 200
 """How long the handling of a process's exit waits for the message with the reason."""
 
+COORDINATOR_STOP_MS = 1_000
+"""The coordinator has this long to stop, even if the brokers have used up the timeout of `down`."""
+
 LED_TIMEOUT_MS = 2_000
 """How long `up` waits until each partition has a leader. Some partitions may have no replica that
 can lead."""
@@ -184,6 +187,7 @@ class Supervisor:
                 for id in group:
                     self.request_stop(self.processes[id], controlled=False)
                 await self.wait_for_exit(group, deadline)
+                deadline = max(deadline, monotonic_ms() + COORDINATOR_STOP_MS)
             late_ids = [id for id, process in sorted(self.processes.items()) if process.is_active]
         self._kill_all()
         await self.wait_for_exit(self.processes)

@@ -449,7 +449,7 @@ class Done(msgspec.Struct, frozen=True, tag=True):
     """After `DescribeFault`, whether the fault is still active."""
     warning: str = ""
     """After `SetFault`, why the fault has no effect for now. After a command that stops processes,
-    the text about `killed`."""
+    which of them have not shut down cleanly."""
     killed: list[int] = []
     """The processes that were killed because they had not shut down within the timeout."""
 

@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
-from kcluster.core.broker.inter_broker_client import RESPONSE_MS
+from kcluster.core.broker.inter_broker_client import RESPONSE_MS, SLOW_RESPONSE_MAX_MS
+from kcluster.core.metadata import records as r
 from kcluster.core.turn import ProcessStalled
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import Message
@@ -151,3 +152,19 @@ def test_a_broker_waits_longer_after_a_late_response_until_one_is_quick() -> Non
     send(stage, DescribeClusterRequest(), responses)
     stage.wait(RESPONSE_MS, deliver=False)
     assert responses[3:] == [None]
+
+
+@pytest.mark.parametrize("is_fenced", [False, True])
+def test_a_broker_no_longer_counts_as_slow_when_it_is_fenced_or_after_a_while(is_fenced) -> None:
+    stage = Stage(2)
+    responses = []
+    send(stage, DescribeClusterRequest(), responses)
+    stage.wait(RESPONSE_MS - 1, deliver=False)
+    stage.deliver()
+    if is_fenced:
+        stage.dictate(r.BrokerFenced(2, stage[2].core.epoch))
+    else:
+        stage.wait(SLOW_RESPONSE_MAX_MS)
+    send(stage, DescribeClusterRequest(), responses)
+    stage.wait(RESPONSE_MS, deliver=False)
+    assert responses[1:] == [None]

@@ -123,3 +123,12 @@ def test_a_leader_that_waits_for_its_disk_is_named_until_the_fault_is_healed(clu
     assert "writes and reads get no response: orders-0" in explanation
     assert "it leads orders-0" in doctor
     assert leader_of(cluster) == leader
+
+
+def test_a_stop_warns_when_the_broker_has_given_up_on_its_syncs(cluster):
+    wide = cluster.topic("wide", num_partitions=40)
+    for partition in [*range(40)] * 2:  # The first record of a log is synced at once.
+        wide.send("record", partition=partition)
+    cluster.fault.disk(2, slow=2)
+    with pytest.warns(match="the shutdown of broker 2 was not clean"):
+        cluster.stop(2, timeout=60)

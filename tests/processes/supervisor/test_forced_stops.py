@@ -52,6 +52,7 @@ def test_down_warns_unless_it_was_told_to_kill(option: str, warns: bool) -> None
     result = kcluster("down", option, "-c", "toys")
     assert result.returncode == 0
     assert ("broker 1" in result.stderr and "killed" in result.stderr) == warns
+    assert "coordinator" not in result.stderr
 
 
 @pytest.mark.parametrize(
