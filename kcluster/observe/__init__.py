@@ -20,6 +20,9 @@ local_time         the times of events, for users
 event_traces       events as structs with typed fields
 failover_timeline  the steps of a failover, from events
 outages            what each fault did, from events
+down_processes     which processes serve nobody, from events
+partition_outages  when each partition took no writes, from events and two snapshots
+topic_impact       those outages and possible losses for users, with their reasons
 write_stalls       the partitions whose steady writes a fault has stopped
 change_texts       says what a kill, a pause or a start has changed in leaders and ISRs
 outage_texts       describes an outage in one sentence

@@ -20,6 +20,7 @@ from kcluster.core import traces as t
 from kcluster.core.traces import ControllerCause
 from kcluster.observe import event_traces as e
 from kcluster.observe.diagnosis.problems import without_hanging_transactions
+from kcluster.observe.down_processes import DownProcesses
 from kcluster.observe.event_traces import trace_of
 from kcluster.observe.failover_timeline import KilledProcess, Timeline
 from kcluster.observe.fault_history import parse_fault_target
@@ -228,11 +229,10 @@ class OutageTracker:
         self._faults: dict[int, Outage] = {}
         """By the number of the fault, oldest first."""
         self._fenced: set[int] = set()
-        self._down_since_ns: dict[int, int] = {}
-        """When each process that is dead or paused has stopped serving."""
+        self._down = DownProcesses()
         self._unserved_since_ns: dict[int, dict[TopicPartition, int]] = {}
-        """For each of these brokers, the partitions for which it was elected while it was down,
-        with the time since which nobody has served them."""
+        """For each broker that is down, the partitions for which it was elected meanwhile, with the
+        time since which nobody has served them."""
         self._first_ns = 0
         """The time of the first event."""
         self._earlier: ClusterSnapshot | None = None
@@ -277,12 +277,8 @@ class OutageTracker:
             self._on_partition_event(event)
             return
         trace = trace_of(event)
-        match trace:
-            case e.Signalled("SIGKILL") | e.Paused() | e.Died():
-                self._down_since_ns.setdefault(event.broker, event.monotonic_ns)
-            case e.Resumed() | t.BrokerUnfenced():
-                self._down_since_ns.pop(event.broker, None)
-                self._unserved_since_ns.pop(event.broker, None)
+        if self._down.apply_event(event, trace):
+            self._unserved_since_ns.pop(event.broker, None)
         match trace:
             case e.Signalled("SIGKILL"):
                 self._begin_or_extend("killed", event)
@@ -437,7 +433,7 @@ class OutageTracker:
         for outage in self.recent:
             self._end_outage(outage)
             outage.end_downtimes(at_ns or outage.last_ns)
-        self._down_since_ns.clear()
+        self._down.since_ns.clear()
         self._unserved_since_ns.clear()
 
     def _end_outage(self, outage: Outage) -> None:
@@ -509,9 +505,9 @@ class OutageTracker:
         owner = self._causing_outage(trace.before, trace.cause)
         # Clients lose the leader when it dies. The controller may learn of that much later: after
         # the session timeout, or after its own restart.
-        lost_ns = self._down_since_ns.get(trace.before, event.monotonic_ns)
+        lost_ns = self._down.since_ns.get(trace.before, event.monotonic_ns)
         since_ns = self._unserved_since_ns.get(trace.before, {}).pop(tp, lost_ns)
-        if trace.leader in self._down_since_ns:
+        if trace.leader in self._down.since_ns:
             self._unserved_since_ns.setdefault(trace.leader, {})[tp] = since_ns
         if trace.leader == NO_LEADER:
             if owner is not None:

@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import typer
-from msgspec.structs import asdict
+from msgspec.structs import asdict, replace
 
 from kcluster.basics.process_ids import COORDINATOR, process_id_for_json
 from kcluster.basics.wording import format_duration
@@ -62,6 +62,7 @@ from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, InvalidInput
 from kcluster.supervisor_client.find import running_cluster
 
 if TYPE_CHECKING:
+    from kcluster.cluster.operations.impact import ImpactWatch
     from kcluster.tools.chaos.reports.report import LoadReport
 
 app = typer.Typer()
@@ -142,6 +143,9 @@ def kill_broker(
     when --check finds lost, duplicated or reordered records, whatever else has failed. It is 10
     when the check is incomplete, because a broker stays down or is not in sync again in time.
 
+    With --check, --times or --wait recovered, the command also lists the topics that had more than
+    an ordinary failover, with the reason. They do not change the exit code.
+
     After a silent kill, the broker cannot register again until its session has ended. A restart of
     the coordinator begins that session anew; a restart of the cluster or a restored snapshot ends
     it. --silent is refused with --signal TERM or INT, and for the coordinator alone.
@@ -197,6 +201,8 @@ def kill_broker(
             should_stop=is_over,
             before_kill=printer.before_kill,
         )
+        has_impact = has_summary or plan.until == "recovered"
+        impact_watch = _watch_impact(connections) if has_impact else None
         report = None
         if check:
             from kcluster.tools.chaos.kill_under_load import KillCheck
@@ -211,18 +217,31 @@ def kill_broker(
                 is_interrupted=is_over,
             )
             result, report = kill_check.run(kill)
-            report = store_report(report, cluster, command)
         else:
             result = kill()
-        printer.print_report(result, report)
+        impact = None
+        if impact_watch is not None and result.timelines:
+            impact = impact_watch.examine(own_topics=[] if report is None else [report.load.topic])
+        if report is not None:
+            report = store_report(replace(report, other_topics=impact), cluster, command)
+        printer.print_report(result, report, impact)
     if result.ahead is not None:
         display(output_format, None, **asdict(result.ahead))
     elif result.timelines or check:
-        display(output_format, None, **_result_json(plan, result, report, recorded.first_id))
+        fields = _result_json(plan, result, report, recorded.first_id)
+        if has_impact:
+            fields["other_topics"] = impact
+        display(output_format, None, **fields)
     victims = [id for timeline in result.timelines for id in timeline.victims]
     if any(id != COORDINATOR for id in victims) and not result.error and plan.signal == "KILL":
         _note_kafka_failover_time(plan, unnoticed_ms)
     return _exit_code(result, report)
+
+
+def _watch_impact(connections: ProcessConnections) -> ImpactWatch:
+    from kcluster.cluster.operations.impact import ImpactWatch
+
+    return ImpactWatch(connections)
 
 
 def _note_kafka_failover_time(plan: KillPlan, session_ms: int) -> None:

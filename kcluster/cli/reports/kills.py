@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from msgspec.structs import replace
+
 from kcluster.basics.wording import duration_text, pluralize
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import Format
 from kcluster.cli.reports.process_change import ProcessChangeNotes
-from kcluster.cli.reports.verdict import print_findings, print_text_report
+from kcluster.cli.reports.verdict import print_findings, print_impact, print_text_report
 from kcluster.cluster.operations.kill import (
     STEPS,
     KillPlan,
@@ -23,6 +25,7 @@ from kcluster.observe.failover_timeline import FailoverStep, Timeline
 from kcluster.supervisor_client.process_commands import process_names
 
 if TYPE_CHECKING:
+    from kcluster.observe.topic_impact import TopicImpact
     from kcluster.tools.chaos.reports.report import LoadReport
 
 MARKS: Final = {"ok": "ok", "incomplete": "warning", "untested": "warning"}
@@ -78,7 +81,9 @@ class KillPrinter:
         if self._notes is not None and self._kills == self._plan.times:
             self._changes = self._notes.describe_change(list(step.victims))
 
-    def print_report(self, result: KillResult, report: LoadReport | None) -> None:
+    def print_report(
+        self, result: KillResult, report: LoadReport | None, impact: TopicImpact | None
+    ) -> None:
         """Print the verdict, what the kills have done to the cluster, and the details."""
         if self._format is Format.JSON:
             return
@@ -86,6 +91,8 @@ class KillPrinter:
             if self._has_summary and result.timelines:
                 self._print_count(result)
                 _print_stage_times(result)
+            if impact is not None:
+                print_impact(impact, has_own_topic=False)
             if self._has_summary or result.error is None:
                 self._print_cluster(result)
             return
@@ -94,11 +101,13 @@ class KillPrinter:
 
         mark = MARKS.get(report.verdict, "wrong")
         output.print_marked_line(mark, kill_verdict(report, self._count_kills(result)))
+        if impact is not None:
+            print_impact(impact, has_own_topic=True)
         self._print_cluster(result)
         if self._format is Format.WIDE:
             self._print_count(result)
             _print_stage_times(result)
-            print_text_report(report)
+            print_text_report(replace(report, other_topics=None))
         else:
             if len(result.timelines) > 1:
                 _print_stage_times(result)

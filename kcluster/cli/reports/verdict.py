@@ -14,6 +14,7 @@ from kcluster.cli.framework.parameters import shared_option, value_source
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY
 
 if TYPE_CHECKING:
+    from kcluster.observe.topic_impact import TopicImpact
     from kcluster.tools.chaos.reports.report import LoadReport
 
 
@@ -109,12 +110,25 @@ def print_text_report(report: LoadReport) -> None:
     from kcluster.tools.chaos.reports import wording
 
     _print_figures(report)
+    if report.other_topics is not None:
+        print_impact(report.other_topics, has_own_topic=True)
     print_findings(report)
     whole = [replica for replica in report.replicas if not replica.problem]
     replicas = f"{len(whole)} of {pluralize(len(report.replicas), 'replica')}"
     output.print_line(
         f"{replicas} read to their high watermark; {wording.verdict_sentence(report)}"
     )
+
+
+def print_impact(impact: TopicImpact, *, has_own_topic: bool) -> None:
+    """Print what has happened to the topics that the run has not written to."""
+    from kcluster.observe.topic_impact import describe_impact
+
+    for line in describe_impact(impact, has_own_topic=has_own_topic):
+        if line.is_warning:
+            output.print_marked_line("warning", line.text)
+        else:
+            output.print_line(line.text)
 
 
 def _print_figures(report: LoadReport) -> None:

@@ -4,6 +4,7 @@ An operation reports its progress to a callback, returns a result, and prints no
 UsageError when it misses its goal.
 
     abort_hanging       aborts all hanging transactions
+    impact              examines what the faults of a run do to the topics of the cluster
     kill                kills processes, and measures each failover
     leader_ahead        kills a leader while its followers lack its newest records
     repair              ends all faults, and starts all processes

@@ -18,7 +18,7 @@ import contextlib
 import itertools
 import os
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 import msgspec
@@ -97,6 +97,14 @@ def last_events(directory: Path, count: int) -> list[ClusterEvent]:
         if events and (start or len(events) == count):
             break  # events of the older file would leave a gap
     return list(events)
+
+
+def events_after(directory: Path, seq: int) -> list[ClusterEvent]:
+    """Return the events with a higher sequence number, as far as the journal still has them."""
+    events: Iterable[ClusterEvent] = last_events(directory, TAIL_BYTES)
+    if not any(event.seq <= seq for event in events):
+        events = read_events(directory)
+    return [event for event in events if event.seq > seq]
 
 
 def read_events(directory: Path) -> Iterator[ClusterEvent]:

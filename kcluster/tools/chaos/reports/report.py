@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from kcluster.basics.wording import pluralize
 from kcluster.guarantee_checks.anomalies import JEPSEN
+from kcluster.observe.topic_impact import TopicImpact
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
 from kcluster.tools.chaos.load.service_gaps import OutageSummary
 from kcluster.tools.chaos.load.status_files import LoadVerdict
@@ -218,6 +219,9 @@ class LoadReport(msgspec.Struct, frozen=True, kw_only=True):
     """What the brokers have seen of the program's mistakes. It never changes the verdict."""
     failed_steps: list[str] = []
     """The steps of a scenario that make its run incomplete, each with its error."""
+    other_topics: TopicImpact | None = None
+    """What the faults of `kill-broker` or `chaos run` have done to the other topics. It never
+    changes the verdict."""
 
     @property
     def has_too_few_faults(self) -> bool:

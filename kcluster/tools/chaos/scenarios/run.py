@@ -22,6 +22,8 @@ from kcluster.basics.clock import wall_ms
 from kcluster.basics.quantities import parse_duration_ms
 from kcluster.cluster import Cluster
 from kcluster.cluster.chaos import RunGoesOn, ScenarioOptions
+from kcluster.cluster.operations.impact import ImpactWatch
+from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.program_env import program_environment
 from kcluster.cluster.spec import ClusterSpec
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
@@ -127,6 +129,8 @@ def run_scenario(
             stack.callback(programs.terminate, program)
             stack.enter_context(watch)
         interrupted = stack.enter_context(interrupts())
+        connections = stack.enter_context(ProcessConnections.for_cluster(cluster.name))
+        impact_watch = ImpactWatch(connections)
         load.start()
         on_progress(ScenarioStarted(scenario.about))
         ends_s = time.monotonic() + duration_ms / 1000
@@ -152,6 +156,7 @@ def run_scenario(
         )
         load.stop_and_drain()
         report = load.check_and_report(end.at_ms, has_program=program is not None, is_final=False)
+        report = replace(report, other_topics=impact_watch.examine(own_topics=[TOPIC]))
         report = _with_step_results(report, steps, len(scenario.steps), has_lasted=has_lasted)
         if program is not None:
             report = with_program_result(

@@ -1,0 +1,151 @@
+"""Examines what the faults of a run do to the topics of a cluster, without writing to any of them.
+
+state before the first fault --> faults --> state, and the journal since then --> TopicImpact
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from kcluster.basics import clock
+from kcluster.basics.partitions import TopicPartition
+from kcluster.cluster.process_connections import ProcessConnections
+from kcluster.config import Settings
+from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
+from kcluster.errors import UsageError
+from kcluster.observe.build_status import build_snapshot, request_metadata_image
+from kcluster.observe.partition_outages import PartitionOutage, PartitionOutageTracker
+from kcluster.observe.snapshot import ClusterSnapshot
+from kcluster.observe.topic_impact import ReportedOutage, TopicImpact, explain_outage, find_losses
+from kcluster.processes.datadir.journal import events_after, last_events
+from kcluster.wire.bus.events import ClusterEvent
+
+SETTLE_S: Final = 1.0
+"""How long the report waits for the last events, and for a failover that is under way."""
+POLL_S: Final = 0.05
+
+NO_METADATA: Final = "no process that has the metadata responded"
+MISSING_EVENTS: Final = "events are missing from the journal"
+
+
+class _State(NamedTuple):
+    snapshot: ClusterSnapshot
+    image: ClusterImage | None
+    settings: dict[str, str]
+    """The settings with which the cluster was started."""
+
+
+class ImpactWatch:
+    """Create this before the first fault. It never fails: what it cannot read is unknown."""
+
+    def __init__(self, connections: ProcessConnections) -> None:
+        self._connections = connections
+        self._before: _State | None = None
+        self._error = NO_METADATA
+        try:
+            self._logs = Path(connections.control.describe().directory) / "logs"
+            self._last_seq = max((event.seq for event in last_events(self._logs, 1)), default=0)
+            self._begin_ns = clock.monotonic_ns()
+            self._begin_ms = clock.wall_ms()
+            self._before = self._read_state()
+        except (UsageError, OSError) as error:
+            self._error = _describe_error(error)
+
+    def examine(self, own_topics: Container[str] = ()) -> TopicImpact:
+        """Return what has happened to all topics but these since the watch was created."""
+        before = self._before
+        if before is None or before.image is None:
+            return TopicImpact(unknown=self._error)
+        deadline_s = clock.monotonic() + SETTLE_S
+        try:
+            while True:
+                impact, is_settled = self._examine_now(before, own_topics)
+                if is_settled or clock.monotonic() > deadline_s:
+                    return impact
+                clock.sleep(POLL_S)
+        except (UsageError, OSError) as error:
+            return TopicImpact(unknown=_describe_error(error))
+
+    def _examine_now(self, before: _State, own_topics: Container[str]) -> tuple[TopicImpact, bool]:
+        """Return the impact so far, and whether it is pointless to wait for more events."""
+        after = self._read_state(last_image=before.image)
+        end_ns = clock.monotonic_ns()
+        events = events_after(self._logs, self._last_seq)
+        image = after.image
+        assert image is not None
+        defaults = Settings(after.settings | image.config_overrides(BROKER_RESOURCE, ""))
+
+        def setting_of(topic: str, name: str) -> str:
+            return defaults.topic_value(name, image.config_overrides(TOPIC_RESOURCE, topic))
+
+        lossy = [tp for tp in self._lossy_partitions(after.snapshot) if tp.topic not in own_topics]
+        losses = find_losses(events, lossy, setting_of)
+        tracker = PartitionOutageTracker(before.snapshot, events, after.snapshot, self._begin_ns)
+        has_all_events = not events or events[-1].seq - self._last_seq == len(events)
+        # The metadata of `before` proves nothing about the events since then. But without a running
+        # process, no event can be under way either.
+        is_consistent = tracker.agrees_with_last_snapshot or image is before.image
+        if not has_all_events or not is_consistent:
+            return TopicImpact(losses=losses, unknown=MISSING_EVENTS), not has_all_events
+
+        outages = [
+            outage
+            for outage in tracker.outages(end_ns)
+            if outage.partition.topic not in own_topics and not outage.is_ordinary_failover
+        ]
+        has_faults = bool(before.snapshot.faults) or any(e.event == "FaultSet" for e in events)
+        reported = []
+        for outage in outages:
+            reason, prevention = explain_outage(outage, after.snapshot, setting_of)
+            # A fault can take out a further replica as well, without an event that shows it.
+            reported.append(self._report(outage, reason, "" if has_faults else prevention))
+        limits = _describe_limits(events, own_topics, has_faults=has_faults)
+        is_settled = not any(outage.awaits_failover and not outage.is_over for outage in outages)
+        return TopicImpact(outages=reported, losses=losses, limits=limits), is_settled
+
+    def _read_state(self, last_image: ClusterImage | None = None) -> _State:
+        """`last_image` is used if no process has the metadata."""
+        description = self._connections.control.describe()
+        states = [info.state for info in description.processes]
+        image = request_metadata_image(self._connections.bus_client, states) or last_image
+        return _State(build_snapshot(description, image, reports={}), image, description.options)
+
+    def _lossy_partitions(self, snapshot: ClusterSnapshot) -> list[TopicPartition]:
+        return [
+            TopicPartition(topic, index)
+            for topic, times_ms in sorted((snapshot.possible_losses or {}).items())
+            for index, at_ms in sorted(times_ms.items())
+            if at_ms >= self._begin_ms
+        ]
+
+    def _report(self, outage: PartitionOutage, reason: str, prevention: str) -> ReportedOutage:
+        return ReportedOutage(
+            topic=outage.partition.topic,
+            partition=outage.partition.partition,
+            began_ms=self._begin_ms + (outage.spans[0].begin_ns - self._begin_ns) // 10**6,
+            duration_ms=round(outage.duration_ms),
+            ms_by_state={state: round(ms) for state, ms in outage.ms_by_state.items()},
+            began_earlier=outage.began_earlier,
+            is_over=outage.is_over,
+            reason=reason,
+            prevention=prevention,
+        )
+
+
+def _describe_limits(
+    events: Sequence[ClusterEvent], own_topics: Container[str], *, has_faults: bool
+) -> list[str]:
+    limits = []
+    if has_faults:
+        limits.append(
+            "only leaders and ISRs were examined, and the injected faults may have done more"
+        )
+    if any(event.event == "TopicDeleted" and event.topic not in own_topics for event in events):
+        limits.append("deleted topics were not examined")
+    return limits
+
+
+def _describe_error(error: UsageError | OSError) -> str:
+    return error.what if isinstance(error, UsageError) else f"the journal cannot be read: {error}"
