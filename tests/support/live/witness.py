@@ -12,7 +12,6 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 
 from tests.support.live.killing import BACK_OFFS
 
-ROUND_S = 0.05
 KEY = b"witness"
 
 IMPATIENT = {"socket.timeout.ms": 1_000, "topic.metadata.refresh.interval.ms": 500, "log_level": 0}
@@ -28,6 +27,9 @@ class Write:
 
 class Witness(threading.Thread):
     """Writes to each partition, and reads it, within a `with` block."""
+
+    round_s = 0.05
+    """The time between two writes to a partition."""
 
     def __init__(self, bootstrap: str, topic: str, partitions: int) -> None:
         super().__init__(name="witness")
@@ -68,6 +70,18 @@ class Witness(threading.Thread):
 
     def run(self) -> None:
         producer = Producer({**self._settings, "enable.idempotence": True})
+        consumer = self._open_consumer()
+        try:
+            while not self._stops.is_set():
+                self._send_round(producer)
+                for record in consumer.consume(10_000, self.round_s):
+                    if not record.error() and record.key() == KEY:
+                        self.writes[int(record.value())].received_s = time.monotonic()
+        finally:
+            producer.purge()
+            consumer.close()
+
+    def _open_consumer(self) -> Consumer:
         consumer = Consumer(
             {
                 **self._settings,
@@ -81,15 +95,7 @@ class Witness(threading.Thread):
         consumer.assign(
             [TopicPartition(self._topic, number, OFFSET_BEGINNING) for number in self._partitions]
         )
-        try:
-            while not self._stops.is_set():
-                self._send_round(producer)
-                for record in consumer.consume(10_000, ROUND_S):
-                    if not record.error() and record.key() == KEY:
-                        self.writes[int(record.value())].received_s = time.monotonic()
-        finally:
-            producer.purge()
-            consumer.close()
+        return consumer
 
     def _send_round(self, producer: Producer) -> None:
         def note_answer(write: Write, error: object, _: object) -> None:

@@ -79,9 +79,11 @@ class SweptCluster:
         self.name = name
         self._begun_s = time.monotonic()
 
-    def run(self, *words: str) -> subprocess.CompletedProcess[str]:
+    def run(
+        self, *words: str, timeout_s: float = commands.COMMAND_S
+    ) -> subprocess.CompletedProcess[str]:
         print(f"--- {time.monotonic() - self._begun_s:.1f} s: kcluster", *words)
-        result = commands.kcluster(*words)
+        result = commands.kcluster(*words, timeout_s=timeout_s)
         print(result.stdout.partition("\n\n")[0], result.stderr, sep="\n")
         return result
 

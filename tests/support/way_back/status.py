@@ -60,10 +60,18 @@ class Status:
         is_unsure = self._lines("requests may also fail")
         promises = {} if is_unsure else dict.fromkeys(REQUESTS, True)
         for words, verbs in FAILING.items():
-            for names in self._lines(f"{words}: (.*)"):
-                named = set(re.split(",? ", names)).intersection(PARTITIONS)
-                promises |= {Request(verb, name): False for verb in verbs for name in named}
+            named = self.named_after(words).intersection(PARTITIONS)
+            promises |= {Request(verb, name): False for verb in verbs for name in named}
         return promises
+
+    def named_after(self, *beginnings: str) -> set[str]:
+        """Return the partitions in the lines that begin with one of these keys of FAILING."""
+        lines = [line for words in beginnings for line in self._lines(f"{words}: (.*)")]
+        return set(re.findall(r"\w+-\d+", " ".join(lines)))
+
+    @property
+    def promises_all_writes(self) -> bool:
+        return bool(self._lines("each partition has a leader and enough in-sync replicas"))
 
     @property
     def state(self) -> list[str]:
