@@ -66,6 +66,8 @@ def run_case(case: Case) -> None:
         if case.is_frozen:
             mount_point = stack.enter_context(own_file_system(cluster, roles.slow))
         load = stack.enter_context(Load(bootstrap, case.request_timeout_s))
+        # After a failure, the consumer would otherwise wait for minutes to leave its group.
+        stack.callback(cluster.run, "heal", "-c", cluster.name)
         sweep = LastingSweep(case, cluster, load, roles, addresses[roles.healthy])
         with contextlib.ExitStack() as freeze:
             if case.is_frozen:
