@@ -69,7 +69,7 @@ class Witness(threading.Thread):
         return len(writes) > len(first) and all(w.acknowledged_s and w.received_s for w in first)
 
     def run(self) -> None:
-        producer = Producer({**self._settings, "enable.idempotence": True})
+        producer = self._open_producer()
         consumer = self._open_consumer()
         try:
             while not self._stops.is_set():
@@ -80,6 +80,9 @@ class Witness(threading.Thread):
         finally:
             producer.purge()
             consumer.close()
+
+    def _open_producer(self) -> Producer:
+        return Producer({**self._settings, "enable.idempotence": True})
 
     def _open_consumer(self) -> Consumer:
         consumer = Consumer(

@@ -16,8 +16,8 @@ LAG_S = 4
 SLACK_S = 15
 """Each bound includes this time for a busy machine and for the back-offs of clients."""
 DELAYS_PER_RECORD = 10
-"""A record waits for the producer's earlier requests, for its own write and for the followers'
-acknowledgements, and then a Fetch waits. Each of these steps can take two turns of the broker."""
+"""A Produce takes up to three turns of a slow broker: the current one, that of its write, and that
+of the followers' acknowledgements. The Fetch that is under way and the next one take two each."""
 
 
 class Roles(NamedTuple):
@@ -65,16 +65,16 @@ class Case:
 
     @property
     def has_long_waits(self) -> bool:
-        """Whether one write takes longer than a broker's session."""
-        return self.is_frozen or self.delay_s > SESSION_S
+        """Whether one write takes longer than a broker's session, and than a follower may lag."""
+        return self.is_frozen or self.delay_s > max(SESSION_S, LAG_S)
 
     @property
     def may_time_out(self) -> bool:
-        """Whether the second fault's command may fail. No signal ends a process that waits for a
-        frozen file system, and a start needs many writes in a row."""
-        if self.is_frozen:
-            return self.second in ("kill", "stop", "restart")
-        return self.has_long_waits and self.second == "restart"
+        """Whether the second fault's command may time out. No signal ends a process that waits for
+        a frozen file system, and a start needs many writes in a row."""
+        if self.second == "stop":
+            return self.is_frozen
+        return self.second == "restart" and self.has_long_waits
 
     @property
     def request_timeout_s(self) -> float:

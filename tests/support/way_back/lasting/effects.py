@@ -9,6 +9,7 @@ from typing import Any
 
 import psutil
 
+from kcluster.errors import EXIT_TIMEOUT
 from tests.support import commands
 from tests.support.waiting import wait_until
 from tests.support.way_back.lasting.cases import SLACK_S, Case
@@ -38,13 +39,17 @@ def run_and_verify(cluster: SweptCluster, case: Case, words: list[str]) -> str:
     said = result.stdout + result.stderr
     if result.returncode != 0:
         assert case.may_time_out, said
-        assert re.search("in time|within|timed out", said), said
+        assert result.returncode == EXIT_TIMEOUT, said
         return said
 
     if command == "pause-broker":
         # A thread that waits for a frozen file system stops only after the thaw.
         if not case.is_frozen:
             wait_until(lambda: process.status() == psutil.STATUS_STOPPED, said, SLACK_S)
+        return said
+    if command == "kill-broker" and re.search("(?m)^warning: SIGKILL has not ended", said):
+        assert case.is_frozen, said
+        assert not _has_ended(process), f"the process has ended, despite:\n{said}"
         return said
     assert _has_ended(process), f"the process still exists, despite:\n{said}"
     if command == "restart-broker":
@@ -55,8 +60,9 @@ def run_and_verify(cluster: SweptCluster, case: Case, words: list[str]) -> str:
         warns = bool(re.search("(?mi)^warning: .*kill", said))
         was_killed = _count_kills(cluster) > kills_before
         assert warns == was_killed, f"SIGKILL was {'' if was_killed else 'not '}sent:\n{said}"
-        if command == "stop-broker" and not warns:
-            assert Path(before["data_dir"], ".kafka_cleanshutdown").exists(), said
+    if command == "stop-broker" and not re.search("(?mi)^warning: .*(kill|clean)", said):
+        marker = Path(before["data_dir"], ".kafka_cleanshutdown")
+        assert marker.exists(), f"the shutdown was not clean, despite:\n{said}"
     return said
 
 

@@ -5,11 +5,12 @@ from __future__ import annotations
 import time
 from typing import NamedTuple
 
-from confluent_kafka import Consumer, KafkaError, TopicPartition
+from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 from tests.support.live.witness import Witness, Write
 from tests.support.waiting import TIMEOUT_S
+from tests.support.way_back.lasting.cases import Case
 
 TOPIC = "busy"
 NAMES = [f"{TOPIC}-{index}" for index in range(12)]
@@ -26,12 +27,14 @@ class Load(Witness):
 
     round_s = 0.2
 
-    def __init__(self, bootstrap: str, request_timeout_s: float) -> None:
+    def __init__(self, bootstrap: str, case: Case) -> None:
         super().__init__(bootstrap, TOPIC, len(NAMES))
-        self._settings |= {
-            "socket.timeout.ms": int(1000 * request_timeout_s),
-            "topic.metadata.refresh.interval.ms": 1_000,
-            "retry.backoff.max.ms": 500,
+        self._linger_ms = int(1000 * case.delay_s / 5)
+        self._settings = {
+            "bootstrap.servers": bootstrap,
+            "log_level": 0,
+            "socket.timeout.ms": int(1000 * case.request_timeout_s),
+            "topic.metadata.refresh.interval.ms": int(1000 * (1 + case.delay_s)),
             "reconnect.backoff.max.ms": 500,
         }
         self.committed_s = 0.0
@@ -69,6 +72,11 @@ class Load(Witness):
 
     def _writes_to(self, name: str) -> list[Write]:
         return self.writes[NAMES.index(name) :: len(NAMES)]
+
+    def _open_producer(self) -> Producer:
+        """An idempotent producer has only five requests under way to a broker, each for one
+        partition. Its records would wait in the client for much longer than in the slow broker."""
+        return Producer(self._settings | {"acks": "all", "linger.ms": self._linger_ms})
 
     def _open_consumer(self) -> Consumer:
         config = {

@@ -40,7 +40,6 @@ LASTING_S = 2 * LAG_S
 """The disk is slow for at least this long before the second fault, so that ISRs can shrink."""
 
 NO_RESPONSE = "writes and reads get no response"
-REFUSED = ("writes and reads are refused", "writes with acks=all are refused")
 
 
 class Reading(NamedTuple):
@@ -65,7 +64,7 @@ def run_case(case: Case) -> None:
         roles = _choose_roles(addresses[BROKERS[0]])
         if case.is_frozen:
             mount_point = stack.enter_context(own_file_system(cluster, roles.slow))
-        load = stack.enter_context(Load(bootstrap, case.request_timeout_s))
+        load = stack.enter_context(Load(bootstrap, case))
         # After a failure, the consumer would otherwise wait for minutes to leave its group.
         stack.callback(cluster.run, "heal", "-c", cluster.name)
         sweep = LastingSweep(case, cluster, load, roles, addresses[roles.healthy])
@@ -112,7 +111,7 @@ class LastingSweep:
         if case.has_long_waits:
             self._check_advice()
         since_s = time.monotonic()
-        self._check_service(case.service_s, may_refuse=False)
+        self._check_service(case.service_s)
         if not case.is_frozen:
             self._read_until(
                 lambda _: self._load.committed_s > since_s, "the group commits", case.service_s
@@ -151,7 +150,7 @@ class LastingSweep:
             hanging = self._hanging(self._read())
             assert not hanging, f"{sorted(hanging)} have a frozen leader, despite:\n{said}"
             self._await_service(said_s, case.service_s, f"despite:\n{said}")
-        self._check_service(case.request_timeout_s + case.service_s, may_refuse=True)
+        self._check_service(case.request_timeout_s + case.service_s)
 
     def check_recovery(self) -> None:
         """After `heal`, each record arrives. `status` asks for nothing but the start of a broker
@@ -203,17 +202,14 @@ class LastingSweep:
 
         wait_until(is_in_json, f"`problems` names broker {slow}", SLACK_S + self._case.delay_s)
 
-    def _check_service(self, bound_s: float, *, may_refuse: bool) -> None:
-        """Assert that each partition takes a write, unless `status` truthfully says otherwise.
-
-        A slow leader has to respond, so only a frozen one is a reason for no response."""
+    def _check_service(self, bound_s: float) -> None:
+        """Assert that each partition takes a write, unless it cannot and `status` says so."""
         since_s = time.monotonic()
 
         def find_unexplained(reading: Reading) -> set[str]:
-            refused = reading.status.named_after(*REFUSED) if may_refuse else set()
-            small = {name for name in refused & set(NAMES) if len(reading.placements[name].isr) < 2}
             silent = reading.status.named_after(NO_RESPONSE) & self._hanging(reading)
-            return self._load.unserved_since(since_s) - small - silent
+            short = reading.status.named_after(*FAILING) & self._short_of_followers(reading)
+            return self._load.unserved_since(since_s) - silent - short
 
         self._read_until(
             lambda reading: not find_unexplained(reading),
@@ -225,6 +221,11 @@ class LastingSweep:
 
     def _hanging(self, reading: Reading) -> set[str]:
         return reading.led_by(self._roles.slow) if self._case.is_frozen else set()
+
+    def _short_of_followers(self, reading: Reading) -> set[str]:
+        """Return the partitions that have no follower left which can stay in the ISR."""
+        is_alone = self._case.has_long_waits and not reading.in_sync_on(self._roles.other)
+        return reading.led_by(self._roles.healthy) if is_alone else set()
 
     def _await_service(self, since_s: float, bound_s: float, when: str) -> None:
         wait_until(
