@@ -9,7 +9,7 @@ from typing import Any
 
 import psutil
 
-from kcluster.errors import EXIT_TIMEOUT
+from kcluster.errors import EXIT_TIMED_OUT
 from tests.support import commands
 from tests.support.waiting import wait_until
 from tests.support.way_back.lasting.cases import SLACK_S, Case
@@ -39,7 +39,7 @@ def run_and_verify(cluster: SweptCluster, case: Case, words: list[str]) -> str:
     said = result.stdout + result.stderr
     if result.returncode != 0:
         assert case.may_time_out, said
-        assert result.returncode == EXIT_TIMEOUT, said
+        assert result.returncode == EXIT_TIMED_OUT, said
         return said
 
     if command == "pause-broker":
