@@ -17,7 +17,8 @@ SLACK_S = 15
 """Each bound includes this time for a busy machine and for the back-offs of clients."""
 DELAYS_PER_RECORD = 10
 """A Produce takes up to three turns of a slow broker: the current one, that of its write, and that
-of the followers' acknowledgements. The Fetch that is under way and the next one take two each."""
+of the followers' acknowledgements. A record waits for the Produce that is under way and for its
+own, and then for two Fetch requests of two turns each."""
 
 
 class Roles(NamedTuple):
@@ -79,7 +80,7 @@ class Case:
     @property
     def request_timeout_s(self) -> float:
         """After this time, the clients give up a connection, such as one to a paused broker."""
-        return SESSION_S + DELAYS_PER_RECORD / 2 * self.delay_s
+        return SESSION_S + DELAYS_PER_RECORD * self.delay_s
 
     @property
     def service_s(self) -> float:

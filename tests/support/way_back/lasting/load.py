@@ -8,6 +8,7 @@ from typing import NamedTuple
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
+from kcluster.basics.limits import LIMITS
 from tests.support.live.witness import Witness, Write
 from tests.support.waiting import TIMEOUT_S
 from tests.support.way_back.lasting.cases import Case
@@ -29,12 +30,11 @@ class Load(Witness):
 
     def __init__(self, bootstrap: str, case: Case) -> None:
         super().__init__(bootstrap, TOPIC, len(NAMES))
-        self._linger_ms = int(1000 * case.delay_s / 5)
         self._settings = {
             "bootstrap.servers": bootstrap,
             "log_level": 0,
             "socket.timeout.ms": int(1000 * case.request_timeout_s),
-            "topic.metadata.refresh.interval.ms": int(1000 * (1 + case.delay_s)),
+            "topic.metadata.refresh.interval.ms": int(1000 * (1 + 2 * case.delay_s)),
             "reconnect.backoff.max.ms": 500,
         }
         self.committed_s = 0.0
@@ -74,9 +74,11 @@ class Load(Witness):
         return self.writes[NAMES.index(name) :: len(NAMES)]
 
     def _open_producer(self) -> Producer:
-        """An idempotent producer has only five requests under way to a broker, each for one
-        partition. Its records would wait in the client for much longer than in the slow broker."""
-        return Producer(self._settings | {"acks": "all", "linger.ms": self._linger_ms})
+        """A Produce of librdkafka has one partition. With more of them under way than a broker
+        reads at once, they would queue up without end instead of growing into larger batches."""
+        return Producer(
+            self._settings | {"acks": "all", "max.in.flight": LIMITS.requests_in_flight}
+        )
 
     def _open_consumer(self) -> Consumer:
         config = {
