@@ -174,7 +174,7 @@ class PartitionOutageTracker:
         )
 
     def outages(self, end_ns: int) -> Iterator[PartitionOutage]:
-        """Yield all outages, including ordinary failovers. Those that still last end at `end_ns`."""
+        """Yield all outages, also ordinary failovers. `end_ns` ends those that still last."""
         for partition in self._partitions.values():
             end = _Change(max(end_ns, partition.changes[-1].at_ns), None, "")
             spans = []

@@ -27,14 +27,14 @@ def cluster(live_home):
 
 
 @pytest.fixture
-def blocked(cluster, tmp_path):
+def blocked(cluster):
     """The id and the process of the leader of orders-0, whose main thread waits in a write. The
     fixture's third value thaws the file system."""
     cluster.topic("orders", num_partitions=1).send("first")
     leader = leader_of(cluster)
     directory = cluster.directory / f"broker-{leader}"
     cluster.stop(leader)
-    with own_file_system(directory, tmp_path), contextlib.ExitStack() as freeze:
+    with own_file_system(directory), contextlib.ExitStack() as freeze:
         cluster.start(leader)
         cluster.wait_for_isr("orders-0")
         kcluster("elect-leaders", "-c", cluster.name)

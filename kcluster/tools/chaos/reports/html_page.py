@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from kcluster.basics.wording import duration_text, pluralize
+from kcluster.observe.topic_impact import describe_impact
 from kcluster.tools.chaos.load_checks.anomaly_causes import AnomalyFinding
 from kcluster.tools.chaos.load_checks.timeline_marks import REACTIONS
 from kcluster.tools.chaos.reports import chart
@@ -235,6 +236,10 @@ def _render_errors_and_notes(report: LoadReport) -> Iterator[str]:
         yield "<h2>Records that were not acknowledged</h2>"
         rows = sorted(report.errors.items(), key=lambda item: -item[1])
         yield from html_table(("error", "records"), [(name, f"{n:,}") for name, n in rows])
+    if report.other_topics is not None:
+        lines = describe_impact(report.other_topics, has_own_topic=True)
+        yield "<h2>Other topics</h2>"
+        yield from html_table(("",), [(line.text,) for line in lines])
     if report.notes:
         yield "<h2>Notes</h2>"
         yield from html_table(("",), [(note,) for note in report.notes])

@@ -2,7 +2,6 @@
 
 cases     the disks, the second faults, and the time that each allows
 load      steady writes and a consumer group of confluent-kafka, which give the expected answers
-freezing  gives a broker a file system that can be frozen
 effects   compares what a command prints with what has become of the process
 run       takes a cluster through one case
 """

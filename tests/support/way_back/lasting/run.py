@@ -9,15 +9,16 @@ from __future__ import annotations
 import contextlib
 import re
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import NamedTuple
 
+from tests.support.live.freezing import frozen, own_file_system
 from tests.support.waiting import wait_until
 from tests.support.way_back.cases import BROKERS
 from tests.support.way_back.clients import TOPICS
 from tests.support.way_back.lasting.cases import LAG_S, SECOND_FAULTS, SLACK_S, Case, Roles
 from tests.support.way_back.lasting.effects import read_json, run_and_verify
-from tests.support.way_back.lasting.freezing import frozen, own_file_system
 from tests.support.way_back.lasting.load import (
     NAMES,
     TOPIC,
@@ -63,7 +64,7 @@ def run_case(case: Case) -> None:
         create_offsets_topic(bootstrap)
         roles = _choose_roles(addresses[BROKERS[0]])
         if case.is_frozen:
-            mount_point = stack.enter_context(own_file_system(cluster, roles.slow))
+            mount_point = stack.enter_context(_on_own_file_system(cluster, roles.slow))
         load = stack.enter_context(Load(bootstrap, case))
         # After a failure, the consumer would otherwise wait for minutes to leave its group.
         stack.callback(cluster.run, "heal", "-c", cluster.name)
@@ -78,6 +79,21 @@ def run_case(case: Case) -> None:
             if SECOND_FAULTS[case.second]:
                 sweep.check_second_fault()
         sweep.check_recovery()
+
+
+@contextlib.contextmanager
+def _on_own_file_system(cluster: SweptCluster, broker: str) -> Iterator[Path]:
+    """Yield the broker's directory as a mount point, when the broker leads its partitions again.
+    The broker is killed at the end."""
+    directory = Path(cluster.status().directory_of(broker))
+    cluster.take_step(f"kcluster stop-broker {broker} -c {cluster.name}")
+    with own_file_system(directory):
+        try:
+            for command in (f"start-broker {broker}", "repair", "elect-leaders"):
+                cluster.take_step(f"kcluster {command} -c {cluster.name}")
+            yield directory
+        finally:
+            cluster.run("kill-broker", broker, "-c", cluster.name)
 
 
 def _choose_roles(address: str) -> Roles:

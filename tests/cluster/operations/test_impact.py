@@ -1,0 +1,242 @@
+"""The report of what a run has done to each topic, from made-up events and metadata."""
+
+from __future__ import annotations
+
+from unittest.mock import Mock
+
+import msgspec
+import pytest
+
+from kcluster.basics.process_ids import COORDINATOR
+from kcluster.cluster.operations import impact
+from kcluster.core import traces as t
+from kcluster.core.metadata import records as r
+from kcluster.core.metadata.image import TOPIC_RESOURCE
+from kcluster.errors import NotRunning
+from kcluster.observe.topic_impact import LINES_MAX, describe_impact
+from kcluster.processes.datadir.journal import Journal
+from tests.support.observe.descriptions import described, image_of
+from tests.support.observe.fake_journal import NOON_MS, FakeJournal
+
+RETRIES = "these times do not include the retries of clients"
+NOTHING = "no other topic had more than an ordinary failover"
+
+
+class Run:
+    """A cluster of three brokers. Its methods change the metadata, and write the events."""
+
+    def __init__(self, directory, monkeypatch) -> None:
+        self.now_ms = 0
+        self.image = image_of(1, 2, 3)
+        self.journal = FakeJournal()
+        self.description = msgspec.structs.replace(
+            described(1, 2, 3), directory=str(directory), possible_losses={}
+        )
+        self.connections = Mock()
+        self.connections.control.describe = lambda: self.description
+        self._logs = directory / "logs"
+        self._logs.mkdir()
+        clock = Mock(
+            monotonic_ns=lambda: (1_000_000 + self.now_ms) * 10**6,
+            monotonic=lambda: self.now_ms / 1000,
+            wall_ms=lambda: NOON_MS + self.now_ms,
+            sleep=lambda seconds: setattr(self, "now_ms", self.now_ms + int(seconds * 1000)),
+        )
+        monkeypatch.setattr(impact, "clock", clock)
+        monkeypatch.setattr(impact, "request_metadata_image", lambda *_: self._copy_image())
+
+    def _copy_image(self):
+        image = type(self.image)()
+        for record in self.image.records():
+            image.replay(record)
+        return image
+
+    def create(self, topic, *assignments, min_isr=1, topic_id=b"") -> None:
+        topic_id = (topic_id or topic.encode()).ljust(16)[-16:]
+        self.image.replay(r.TopicCreated(topic, topic_id))
+        self.image.replay(
+            r.ConfigChanged(TOPIC_RESOURCE, topic, "min.insync.replicas", str(min_isr))
+        )
+        for index, replicas in enumerate(assignments):
+            self.image.replay(
+                r.PartitionChanged(
+                    topic_id=topic_id,
+                    partition=index,
+                    replicas=replicas,
+                    isr=replicas,
+                    leader=replicas[0],
+                    leader_epoch=0,
+                    partition_epoch=0,
+                )
+            )
+
+    def decide(self, at, topic, leader, isr, cause="", *, index=0, source="isr") -> None:
+        before = self.image.topics[topic].partitions[index]
+        self.image.replay(msgspec.structs.replace(before, leader=leader, isr=isr))
+        if set(before.isr) - set(isr):
+            self.journal.coordinator(at, t.IsrShrunk(topic, index, before.isr, isr, cause))
+        elif isr != before.isr:
+            self.journal.coordinator(at, t.IsrExpanded(topic, index, before.isr, isr))
+        if leader != before.leader:
+            self.journal.coordinator(
+                at, t.Elected(topic, index, before.leader, leader, 1, source, cause)
+            )
+
+    def begin(self) -> None:
+        self._watch = impact.ImpactWatch(self.connections)
+
+    def end(self, at=10_000) -> list[str]:
+        journal = Journal(self._logs, first_id=1)
+        journal.append(self.journal.events)
+        journal.close()
+        self.now_ms = at
+        self.impact = self._watch.examine(own_topics=["load"])
+        return [line.text for line in describe_impact(self.impact, has_own_topic=True)]
+
+
+@pytest.fixture
+def run(tmp_path, monkeypatch) -> Run:
+    return Run(tmp_path, monkeypatch)
+
+
+def lose_only_replica(run: Run, topic: str, begin: int, end: int, index: int = 0) -> None:
+    run.decide(begin, topic, -1, [], "died", index=index)
+    run.decide(end, topic, 1, [1], index=index, source="elr")
+
+
+@pytest.mark.parametrize(("cause", "fenced_at"), [("died", 1_010), ("session expired", 4_000)])
+def test_an_ordinary_failover_and_the_own_topic_are_left_out(run, cause, fenced_at) -> None:
+    run.create("orders", [1, 2, 3], [2, 1, 3], min_isr=2)
+    run.create("load", [1])
+    run.begin()
+    run.journal.killed(1_000, 1)
+    run.decide(fenced_at, "orders", 2, [2, 3], cause)
+    run.decide(fenced_at, "orders", 2, [2, 3], cause, index=1)
+    run.decide(fenced_at, "load", -1, [], cause)
+    assert run.end() == [NOTHING]
+
+
+def test_outages_count_from_the_kill_and_the_longest_comes_first(run) -> None:
+    run.create("orders", [1])
+    run.create("payments", [2, 1], [1, 2], min_isr=2)
+    run.begin()
+    run.journal.killed(1_000, 1)
+    run.decide(4_000, "orders", -1, [], "session expired")
+    for index in (0, 1):
+        run.decide(4_000, "payments", 2, [2], "session expired", index=index)
+    run.journal.ready(7_000, 1)
+    run.decide(7_000, "orders", 1, [1], source="elr")
+    for index in (0, 1):
+        run.decide(7_600, "payments", 2, [1, 2], index=index)
+    why = "2 replicas, and min.insync.replicas is 2; a replication factor of 3 would have prevented"
+    refused = f"then refused writes with acks=all for 3.6 s: {why} this"
+    assert run.end() == [
+        f"payments-0 waited for a dead member of the ISR for 3.0 s, {refused}",
+        f"payments-1 had no leader for 3.0 s, {refused}",
+        "orders-0 had no leader for 6.0 s: only 1 replica; a replication factor of 2 would have"
+        " prevented this",
+        RETRIES,
+    ]
+
+
+def test_a_kill_without_the_coordinator_needs_no_event_of_a_partition(run) -> None:
+    run.create("orders", [1, 2, 3], [2, 3])
+    run.begin()
+    run.journal.killed(500, COORDINATOR)
+    run.journal.killed(1_000, 1)
+    assert run.end() == [
+        "orders-0 had no leader for 9.0 s (not over yet): the coordinator was down, so no leader or"
+        " ISR could change",
+        RETRIES,
+    ]
+
+
+def test_a_failover_that_has_waited_for_the_coordinator_is_not_ordinary(run) -> None:
+    run.create("orders", [2, 1, 3])
+    run.begin()
+    run.journal.killed(1_000, COORDINATOR)
+    run.journal.killed(1_000, 1)
+    run.journal.ready(3_000, COORDINATOR)
+    run.decide(3_010, "orders", 2, [2, 3], "died")
+    assert run.end()[0].startswith("orders-0 waited for a dead member of the ISR for 2.0 s: the co")
+
+
+def test_an_outage_from_before_the_run_and_repeated_ones_say_so(run) -> None:
+    run.create("old", [2, 3], min_isr=2)
+    run.decide(-5, "old", 2, [2], "lag")
+    run.journal = FakeJournal()
+    run.create("orders", [1])
+    run.begin()
+    for begin, end in ((1_000, 2_000), (3_000, 5_000)):
+        lose_only_replica(run, "orders", begin, end)
+    old, orders, _ = run.end()
+    assert "acks=all for 10.0 s (began before this run, not over yet): 2 replicas" in old
+    assert orders.startswith("orders-0 had no leader for 2.0 s (the longest of 2 outages)")
+
+
+def test_a_topic_counts_from_its_last_creation(run) -> None:
+    run.create("orders", [1])
+    run.begin()
+    lose_only_replica(run, "orders", 100, 900)
+    run.image.replay(r.TopicDeleted(b"orders".ljust(16)))
+    run.journal.coordinator(1_000, t.TopicDeleted("orders"))
+    run.create("orders", [1], topic_id=b"second")
+    run.journal.coordinator(2_000, t.TopicCreated("orders", 1, 1))
+    lose_only_replica(run, "orders", 3_000, 5_000)
+    assert run.end()[1:] == [f"{RETRIES}; deleted topics were not examined"]
+    assert [(o.began_ms - NOON_MS, o.duration_ms) for o in run.impact.outages] == [(3_000, 2_000)]
+
+
+def test_losses_come_first_and_a_certain_one_before_a_possible_one(run) -> None:
+    run.create("orders", [1], [1])
+    run.begin()
+    lose_only_replica(run, "orders", 1_000, 2_000)
+    run.journal.coordinator(2_000, t.Elected("orders", 1, 1, 1, 2, "unclean"))
+    truncated = t.Warned("", t.WarningKind.COMMITTED_TRUNCATED, "orders", 1)
+    run.journal.by(2_100, 2, truncated)
+    run.description.possible_losses.update(
+        orders={0: NOON_MS + 2_000, 1: NOON_MS + 2_100}, earlier={0: NOON_MS - 1}
+    )
+    assert [line.partition(":")[0] for line in run.end()[:3]] == [
+        "orders-1 lost committed records",
+        "orders-0 may have lost committed records",
+        "orders-0 had no leader for 1.0 s",
+    ]
+
+
+@pytest.mark.parametrize("missing", ["in the journal", "before the journal", "the supervisor"])
+def test_the_result_is_unknown_without_all_events(run, missing) -> None:
+    run.create("orders", [1, 2, 3])
+    run.begin()
+    run.journal.killed(1_000, 1)
+    if missing == "in the journal":
+        run.journal.missing(1)
+    run.decide(1_010, "orders", 2, [2, 3], "died")
+    if missing == "before the journal":
+        del run.journal.events[-1]
+    if missing == "the supervisor":
+        run.connections.control.describe = Mock(side_effect=NotRunning("it has exited", "", ""))
+    [line] = run.end()
+    assert line.startswith("it is unknown whether other topics had outages: ")
+
+
+def test_an_injected_fault_limits_the_claim(run) -> None:
+    run.create("orders", [1, 2, 3])
+    run.begin()
+    run.journal.faulty(1_000, 1, "1-2")
+    [line] = run.end()
+    assert line.startswith(f"{NOTHING}; only leaders and ISRs were examined")
+
+
+def test_a_thousand_different_outages_make_a_short_report(run) -> None:
+    run.create("wide", *[[1]] * 1_000)
+    run.begin()
+    for index in range(1_000):
+        lose_only_replica(run, "wide", 1_000, 2_000 + 20 * index, index)
+    lines = run.end(30_000)
+    assert len(run.impact.outages) == 1_000
+    assert lines[0].startswith("wide-975, wide-976, wide-977 and 22 more had no leader for 21.0 s")
+    assert lines[LINES_MAX:] == [
+        "-o json has further outages or losses, of 850 partitions",
+        RETRIES,
+    ]
