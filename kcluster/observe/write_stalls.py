@@ -7,7 +7,8 @@ leader that is dead or paused commits nothing, so its old or missing figures cou
 
 No report says whether a producer still wants to write. So the writes of a partition count as
 interrupted only if something hinders them before the next one is overdue: the partition cannot take
-writes, it loses its leader, or a fault begins. The next write ends the interruption.
+writes, it loses its leader, or a fault begins. The next write ends the interruption, and so does a
+caller that knows that the producer has stopped.
 """
 
 from __future__ import annotations
@@ -80,6 +81,11 @@ class _PartitionWrites:
         if self.hindered_ms is None:
             return False
         return now_ms - self.written_ms >= max(STALL_MS, 2 * max(self._gaps_ms))
+
+    def forget(self) -> None:
+        """End the interruption, and no longer count the earlier writes as steady."""
+        self.hindered_ms = None
+        self._gaps_ms.clear()
 
     def observe(self, partition: PartitionStatus, now_ms: int, step_ms: int) -> None:
         """Look for a write in a new status. `step_ms` is the usual time between two snapshots."""
@@ -166,6 +172,13 @@ class StallTracker:
         if last is None or snapshot.partitions is not last.partitions:
             self._observe_partitions(snapshot, step_ms)
         self._note_hindrances(snapshot, step_ms)
+
+    def forget_writes(self, topic: str) -> None:
+        """Record that the producer of a topic has stopped. The topic can stall again only after new
+        steady writes."""
+        for tp, writes in self._writes.items():
+            if tp.topic == topic:
+                writes.forget()
 
     def find_stall(self) -> WriteStall | None:
         """Return the stall at the time of the last snapshot, or None if there is none."""

@@ -22,6 +22,7 @@ from kcluster.observe.diagnosis.problems import ENDED
 from kcluster.observe.diagnosis.steps import Step
 from kcluster.observe.watch import ClusterUpdate
 from kcluster.supervisor_client.process_commands import ProcessCommand
+from kcluster.tools.chaos.load.status_files import list_loads
 from kcluster.tui import actions, keys
 from kcluster.tui.feeds import LoadRunThread, PageFetchThread, run_in_thread, start_action
 from kcluster.tui.frame import Frame
@@ -541,6 +542,8 @@ class Top(App[str]):
         elif state.is_running and self._load_thread is not None:
             state.phase = "ending"
             self._load_thread.stop_and_verify()
+            end_stall = partial(self.view.end_stall_of_load, self._load_thread.pid)
+            self.run_in_thread(partial(list_loads, self.view.name), end_stall)
         else:
             self._start_load()
 

@@ -35,6 +35,7 @@ from kcluster.observe.snapshot import (
 )
 from kcluster.observe.watch import ClusterUpdate
 from kcluster.observe.write_stalls import StallTracker, WriteStall
+from kcluster.tools.chaos.load.status_files import PublishedLoad
 from kcluster.tui.keys import KeyBinding
 from kcluster.tui.overview.broker_lag_history import BrokerLagHistory
 from kcluster.tui.overview.load_figures import LoadState, OtherTerminalLoads
@@ -452,6 +453,14 @@ class View:
         ):
             return self.load
         return other
+
+    def end_stall_of_load(self, pid: int, loads: Sequence[PublishedLoad]) -> None:
+        """Stop expecting writes from the load with this process id, which the user has stopped. Its
+        topic stays stalled if another one of `loads` still writes to it."""
+        topics = {load.topic for load in loads if load.pid == pid}
+        in_use = {load.topic for load in loads if load.pid != pid and load.phase == "running"}
+        for topic in topics - in_use:
+            self._stalls.forget_writes(topic)
 
     # --- brokers --------------------------------------------------------------------------
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 
 import pytest
 from msgspec.structs import replace
@@ -17,6 +18,7 @@ from kcluster.tui.app import LEAVE_RUNNING, Top
 from kcluster.tui.overview.load_figures import LoadState, OtherTerminalLoads
 from tests.support.tui import examples
 from tests.support.tui.picturing import picture, text_of
+from tests.support.tui.written_cluster import ALL, BROKERS, WrittenCluster
 
 LOST = PublishedVerdict(
     verdict="lost",
@@ -193,3 +195,60 @@ def test_the_longest_gap_is_that_of_any_partition(
     view.load = LoadState("running")
     view.load.update(replace(latest, longest_partition_gap_ms=30_000.0))
     assert "longest gap 30" in picture(view, (140, 40))
+
+
+def stop_own_load(
+    cluster: WrittenCluster, loads: Sequence[PublishedLoad], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Press g in a TUI whose load has the process id of `Feed`."""
+    monkeypatch.setattr("kcluster.tui.app.list_loads", lambda _: loads)
+    monkeypatch.setattr(Top, "run_in_thread", lambda _, function, then: then(function()))
+    app = Top(cluster.view)
+    app.view.load = LoadState("running")
+    app._load_thread = Feed()  # type: ignore[assignment]
+    app.handle_key("g", "g")
+
+
+def stalled_cluster() -> WrittenCluster:
+    cluster = WrittenCluster("orders")
+    cluster.run(5, ALL)
+    cluster.kill(*BROKERS)
+    cluster.run(5)
+    return cluster
+
+
+@pytest.mark.parametrize(
+    ("loads", "is_stalled"),
+    [
+        ([published("orders", Feed.pid, 1, 1.0)], False),
+        ([published("orders", Feed.pid, 1, 1.0), published("orders", 8, 1, 1.0, LOST)], False),
+        ([published("orders", Feed.pid, 1, 1.0), published("orders", 8, 1, 1.0)], True),
+        ([published("other", Feed.pid, 1, 1.0), published("orders", 8, 1, 1.0, LOST)], True),
+        ([], True),
+    ],
+    ids=["alone", "after another", "beside another", "other topic", "not begun"],
+)
+def test_stopping_the_load_ends_only_its_own_stall(
+    loads: list[PublishedLoad], is_stalled: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = stalled_cluster()
+    stop_own_load(cluster, loads, monkeypatch)
+    cluster.run(1)
+    assert ("had no writes" in cluster.overview()) == is_stalled
+
+
+def test_a_later_fault_stalls_the_topic_of_a_stopped_load_only_after_new_writes(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cluster = stalled_cluster()
+    stop_own_load(cluster, [published("orders", Feed.pid, 1, 1.0)], monkeypatch)
+    cluster.states = dict.fromkeys(BROKERS, "running")
+    cluster.run(10)
+    cluster.pause(3)
+    cluster.run(5)
+    assert "had no writes" not in cluster.overview()
+    cluster.resume(3)
+    cluster.run(5, ALL)
+    cluster.pause(3)
+    cluster.run(3)
+    assert "6 partitions have had no writes for 3 s" in cluster.overview()
