@@ -16,7 +16,8 @@ from kcluster.observe.write_stalls import STALL_MS, WriteStall
 
 WIDTH: Final = 110
 """Facts that would make a sentence longer than this are left out, the least important first."""
-
+TRIGGER_MIN: Final = 16
+"""A stalled partition is not named if its name would leave less room than this for the fault."""
 
 AWAY_NS: Final = 10 * 10**9
 """When a process was down for longer than this, the time to get in sync is counted from its return,
@@ -46,6 +47,8 @@ def describe_outage(outage: Outage, width: int = WIDTH, stall: WriteStall | None
     between = ": "
     facts = outage_effects(outage, stall)
     if stall is not None:
+        if min(len(text), TRIGGER_MIN) + len(between) + len(facts[0]) > width:
+            facts[0] = _describe_stall(stall, may_name=False)
         room = max(1, width - len(between) - len(facts[0]))
         text = text if len(text) <= room else f"{text[: room - 1]}…"
     for fact in facts:
@@ -86,13 +89,14 @@ def outage_effects(outage: Outage, stall: WriteStall | None = None) -> list[str]
     return facts if stall is None else [_describe_stall(stall), *facts]
 
 
-def _describe_stall(stall: WriteStall) -> str:
+def _describe_stall(stall: WriteStall, *, may_name: bool = True) -> str:
     count = len(stall.partitions)
     duration = duration_text(stall.shortest_ms, decimals=0)
     if stall.longest_ms - stall.shortest_ms >= STALL_MS:
         duration += f" to {duration_text(stall.longest_ms, decimals=0)}"
     verb = "has" if count == 1 else "have"
-    return f"{pluralize(count, 'partition')} {verb} had no writes for {duration}"
+    subject = min(stall.partitions) if count == 1 and may_name else pluralize(count, "partition")
+    return f"{subject} {verb} had no writes for {duration}"
 
 
 def _effect_texts(outage: Outage, *, is_stalled: bool) -> Iterator[str]:

@@ -18,7 +18,7 @@ OTHERS = (1, 2, 4, 5)
 
 def stall_of(cluster: WrittenCluster, size: tuple[int, int] = (140, 40)) -> str:
     """Return what the Overview says of a stall, such as "2 for 14 s", or "" without one."""
-    pattern = r"(\d+) partitions? ha(?:s|ve) had no writes (for [\dminsto ]*(?:s|min))"
+    pattern = r"(\S+) (?:partitions? )?ha(?:s|ve) had no writes (for [\dminsto ]*(?:s|min))"
     match = re.search(pattern, cluster.overview(size))
     return " ".join(match.groups()) if match else ""
 
@@ -46,7 +46,7 @@ def test_a_stall_counts_up_until_the_partitions_get_writes_again() -> None:
     assert line in cluster.overview()
     cluster.commit_first_records(0)
     cluster.run(1, (0, *OTHERS))
-    assert "1 partition has had no writes for 15 s" in cluster.overview()
+    assert "paused: orders-3 has had no writes for 15 s" in cluster.overview()
     assert "no writes for up to" not in cluster.overview()
     cluster.commit_first_records(3)
     cluster.run(1, ALL)
@@ -130,6 +130,18 @@ def test_a_stall_is_not_pushed_out_by_the_long_text_of_a_fault() -> None:
     cluster.run(0.25, ALL)
     cluster.run(65)
     assert stall_of(cluster, (80, 24)) == "6 for 1 min 5 s"
+
+
+@pytest.mark.parametrize(
+    ("width", "subject"), [(80, "1"), (160, "payments.settlement.requests.europe-west.v2-3")]
+)
+def test_a_single_partition_is_counted_where_its_name_has_no_room(width: int, subject: str) -> None:
+    cluster = WrittenCluster("payments.settlement.requests.europe-west.v2")
+    cluster.run(5, [3])
+    cluster.pause(1)
+    cluster.run(4)
+    assert stall_of(cluster, (width, 24)) == f"{subject} for 4 s"
+    assert "broker 1 paused: " in cluster.overview((width, 24))
 
 
 def test_a_frozen_tui_still_notes_when_the_writes_stop() -> None:

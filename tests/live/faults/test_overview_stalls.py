@@ -40,7 +40,10 @@ NEVER_S = 40
 QUIET_S = 5
 """A false alarm would appear within this time."""
 
-STALL = re.compile(r"(\d+) partitions? ha(?:s|ve) had no writes for (\d+) s(?: to (\d+) s)?")
+STALL = re.compile(
+    r"(?:(\d+) partitions?|\S+-\d+) ha(?:s|ve) had no writes for (\d+) s(?: to (\d+) s)?"
+)
+"""The first group is missing where a single partition is named."""
 
 
 class Witness:
@@ -131,7 +134,7 @@ def contradict(reading: Reading, witness: Witness) -> str:
     shortest_s = int(stall[2])
     longest_s = int(stall[3] or shortest_s)
     agrees = (
-        len(certain_s) <= int(stall[1]) <= len(possible_s)
+        len(certain_s) <= int(stall[1] or 1) <= len(possible_s)
         and longest_s <= max(possible_s) + TOLERANCE_S
         and shortest_s <= min(certain_s, default=shortest_s) + 2 * TOLERANCE_S
         and longest_s >= max(certain_s, default=0) - STALL_S
