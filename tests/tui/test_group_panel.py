@@ -6,6 +6,7 @@ import threading
 from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
 from kcluster.basics.partitions import OFFSETS_TOPIC, TopicPartition
 from kcluster.client_core.results import GroupListing
@@ -45,6 +46,43 @@ def test_the_groups_that_lag_most_are_shown_with_their_trend(size) -> None:
         assert text.index("page-views") < text.index("billing 16k ↑ rising")
     assert ("emails 0 keeps up" in text) == (size == (160, 48))
     assert ("more" in text.partition("group lag")[2][:80]) == (size != (160, 48))
+
+
+def watch_after_retention(lag: int, *others: Reading) -> GroupWatch:
+    """The group `billing` had a lag of 6,000, until retention left it only `lag` records."""
+    [tp] = partitions("orders", 1)
+    watch = watched(Reading(group("billing", []), own=[tp], lag=6_000), *others, seconds=20)
+    end = group_examples.START
+    committed = {name: dict(each.history.committed) for name, each in watch.groups.items()}
+    ends = {tp: end for offsets in committed.values() for tp in offsets}
+    snapshot = group_examples.snapshot(ends)
+    trimmed = group_examples.snapshot(ends, start=end - lag).partition(*tp)
+    statuses = [trimmed if status.tp == tp else status for status in snapshot.partitions]
+    for at_ms in range(21_000, 25_000, 1_000):
+        fetched = FetchedGroups(at_ms, None, committed, [])
+        watch.apply_fetched(fetched, replace(snapshot, partitions=statuses))
+    return watch
+
+
+@pytest.mark.parametrize("size", SIZES)
+@pytest.mark.parametrize(("lag", "brief"), [(1_000, "5.0k"), (0, "6.0k")])
+def test_records_that_were_deleted_unread_are_no_good_news(size, lag: int, brief: str) -> None:
+    text = text_of(view_with(watch_after_retention(lag)), size)
+    if size[1] < 36:
+        assert f"(missed {brief} deleted records)" in text
+    else:
+        assert f"missed: {6_000 - lag:,} records were deleted before they were read" in text
+    groups = text.partition("group lag")[2]
+    assert "falling" not in groups
+    assert "caught up" not in groups
+
+
+@pytest.mark.parametrize("size", SIZES[1:])
+def test_groups_without_room_that_missed_records_are_counted(size) -> None:
+    clicks = partitions("clicks", 1)
+    others = [Reading(group(f"g{number}", []), own=clicks, lag=9) for number in range(5)]
+    text = text_of(view_with(watch_after_retention(0, *others)), size)
+    assert "more (1 with missed records)" in text
 
 
 def test_only_the_shown_groups_are_fetched_often() -> None:

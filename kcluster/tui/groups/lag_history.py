@@ -138,6 +138,9 @@ class LagHistory:
         """All partitions of the group's topics."""
         self.marker_lags: Collection[Unread] = ()
         """The lags that are known to consist only of transaction markers."""
+        self.deleted_unread_count = 0
+        """The sum of `deleted_unread_counts`. It is kept, because the Overview needs it of all
+        groups after each fetch."""
         self._group_lag = GroupLag()
 
     # --- data -----------------------------------------------------------------------------
@@ -182,6 +185,7 @@ class LagHistory:
             appended = sum(max(0, at - last.ends.get(tp, at)) for tp, at in ends.items())
             written_records = last.written + appended
         self._append(now._replace(lag=lag.total or 0, read=read, written=written_records))
+        self.deleted_unread_count = sum(self.deleted_unread_counts.values())
 
     def _append(self, sample: OffsetSample) -> None:
         at_ms = sample.at_ms

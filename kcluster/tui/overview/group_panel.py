@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from kcluster.basics.wording import deleted_unread_text
 from kcluster.tui.groups.lag_reasons import explain_lag
 from kcluster.tui.groups.rows import graph_width, lag_graph
 from kcluster.tui.groups.watch import GroupWatch, WatchedGroup
@@ -47,6 +48,8 @@ def group_panel(watch: GroupWatch, width: int, height: int, symbols: Symbols) ->
         row.add(right(figures.short_count(history.lag), LAG), history.lag_style)
         row.add(left(f" {trend}", TREND), trend_style)
         row.extend(lag_graph(history, columns, symbols)[0]).add("  ")
+        if missed := history.deleted_unread_count:
+            row.add(f"missed: {deleted_unread_text(missed)}  ", "warn")
         lines.append(row.add(explain_lag(group, watch), "dim").line())
     title = f"{TITLE}  {_others_text(watch, len(groups))}".rstrip()
     return draw_box(title, lines, width, height, symbols, hint="G groups")
@@ -64,7 +67,11 @@ def _one_line(watch: GroupWatch, groups: Sequence[WatchedGroup], width: int) -> 
             row.add(f" {watch.names.shorten(group.name, name_width)} ")
             if (lag := group.history.lag) is not None:
                 row.add(f"{figures.short_count(lag)} ", group.history.lag_style)
-            row.add(*_trend_label(group))
+            trend, trend_style = _trend_label(group)
+            row.add(trend, trend_style)
+            if missed := group.history.deleted_unread_count:
+                row.add(" " if trend else "")
+                row.add(f"(missed {figures.short_count(missed)} deleted records)", "warn")
             if records := sum(group.history.group_lag.without_commit):
                 row.add(f" ({figures.short_count(records)} without a commit)", "dim")
             row.add("  ")
@@ -77,20 +84,28 @@ def _one_line(watch: GroupWatch, groups: Sequence[WatchedGroup], width: int) -> 
 
 
 def _trend_label(group: WatchedGroup) -> Span:
-    """Return the words after a group's lag. An incomplete lag has no trend."""
+    """Return the words after a group's lag. An incomplete lag has no trend. A lag that is small
+    or falls is no good news if records were deleted before the group read them."""
     history = group.history
     if history.lag is None:
         return "not known", "warn"
     if not history.group_lag.is_complete:
         return "or more", "warn"
+    if history.deleted_unread_count and (history.keeps_up or history.trend == "falling"):
+        return "", ""
     if history.keeps_up:
         return ("keeps up" if history.read_per_s else "caught up"), "good"
     return ("", "") if history.trend is None else TREND_LABELS[history.trend]
 
 
 def _others_text(watch: GroupWatch, shown_count: int) -> str:
-    """Count the groups that have no room, and those of them whose lag is not known."""
+    """Count the groups that have no room, and those of them whose lag is not known or that have
+    missed records."""
     others = watch.groups_by_lag()[shown_count:]
-    unknown_count = sum(group.history.lag is None for group in others)
+    counts = {
+        "not known": sum(group.history.lag is None for group in others),
+        "with missed records": sum(group.history.deleted_unread_count > 0 for group in others),
+    }
+    notes = ", ".join(f"{count:,} {words}" for words, count in counts.items() if count)
     text = f"+{len(others):,} more" if others else ""
-    return f"{text} ({unknown_count:,} not known)" if unknown_count else text
+    return f"{text} ({notes})" if notes else text
