@@ -99,7 +99,7 @@ def _check_running_cluster(name: str, pid: int) -> Iterator[DoctorFinding]:
     except UsageError as error:
         yield DoctorFinding(what, WRONG, f"{error.what}: {error.why}", error.hint)
         return
-    running = sum(broker.state == "running" for broker in snapshot.brokers)
+    running = sum(broker.state == "running" and not broker.is_silent for broker in snapshot.brokers)
     brokers = pluralize(len(snapshot.brokers), "broker")
     text = f"{snapshot.health}, {running} of {brokers} running, supervisor pid {pid}"
     if snapshot.is_healthy:

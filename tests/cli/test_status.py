@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
+
 import msgspec
 import pytest
 
 from kcluster.cli.commands import status
 from kcluster.cli.framework import output
 from kcluster.observe.held_back import HeldBack
+from kcluster.processes import check_cluster
 from kcluster.wire.security import Security
 from tests.support.remote.fake_watched_cluster import FakeWatchedCluster
 from tests.support.tui import examples
@@ -68,3 +71,21 @@ def test_any_kafka_has_no_columns_for_what_is_not_known(capsys: pytest.CaptureFi
     assert f"· not known: controller, sizes, because {why}" in lines
     assert {"ID STATE ADDRESS LEADS REPLICAS", "3 no response kafka-3:9092 0 1"} < set(lines)
     assert "t0-0 1 0 1,2,3 100 L F F" in lines
+
+
+def test_status_and_doctor_agree_on_a_broker_that_does_not_respond(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    snapshot = examples.snapshot()
+    *others, third = snapshot.brokers
+    silent = msgspec.structs.replace(third, state="running", is_silent=True)
+    snapshot = msgspec.structs.replace(snapshot, brokers=[*others, silent])
+    output.make_console().print(status._render_status(snapshot, is_wide=False))
+    words = " ".join(capsys.readouterr().out.split())
+    assert "brokers 2/3" in words
+    assert "x broker down or no response" in words
+
+    monkeypatch.setattr(check_cluster, "connect", contextlib.nullcontext)
+    monkeypatch.setattr(check_cluster, "BusClient", contextlib.nullcontext)
+    monkeypatch.setattr(check_cluster, "request_snapshot", lambda *_: snapshot)
+    assert "2 of 3 brokers running" in next(check_cluster._check_running_cluster("dev", 1)).text

@@ -68,7 +68,10 @@ NOTICES_SHOWN = 5
 transactions that block consumers has the same limit."""
 
 MARKS = {"leader": "L", "in-sync": "F", "behind": "f", "offline": "!", "down": "x"}
-LEGEND = "L leader  F follower in sync  f follower not in sync  ! log failed  x broker down"
+LEGEND = (
+    "L leader  F follower in sync  f follower not in sync  ! log failed"
+    "  x broker down or no response"
+)
 REASSIGNMENT_LEGEND = "  + being added  - being removed"
 
 
