@@ -94,7 +94,7 @@ KEYS = (
         action="restart",
         shown="r",
         brief="restart",
-        text="restart it, or start it if it does not run",
+        text="restart it; start it if it does not run, or resume it if it is paused",
         breaks=True,
         only="local",
     ),
@@ -103,7 +103,7 @@ KEYS = (
         action="stop",
         shown="s",
         brief="stop",
-        text="stop it gracefully: its leaderships move away first",
+        text="stop the selected broker gracefully: its leaderships move away first",
         breaks=True,
         only="local",
     ),
@@ -135,12 +135,17 @@ KEYS = (
     KeyBinding("enter", "enter", "enter", "", "go into what is under the cursor"),
     KeyBinding("escape", "escape", "esc", "", "go back, or clear what was typed"),
     KeyBinding("exclamation_mark", "problems", "!", "", "list all problems and warnings"),
-    KeyBinding("e", "events", "e", "events", "list all events"),
+    KeyBinding("e", "events", "e", "events", "open the page Events"),
     KeyBinding(
         "v", "level", "v", "", "choose which events are shown: the main ones, all, or one type"
     ),
     KeyBinding(
-        "u", "clients", "u", "", "list the connected clients, and the user of each", only="local"
+        "u",
+        "clients",
+        "u",
+        "",
+        "list the connected clients and their users, without kcluster's own",
+        only="local",
     ),
     KeyBinding("l", "log", "l", "log", "show the log of the selected process", only="local"),
     KeyBinding(
@@ -169,7 +174,7 @@ KEYS = (
         "leave",
         "q",
         "quit",
-        "leave the TUI; it asks whether the cluster keeps running",
+        "leave the TUI; unless read-only, it asks whether the cluster keeps running",
         only="local",
     ),
     KeyBinding("q,ctrl+c", "leave", "q", "quit", "leave the TUI", only="external"),
@@ -177,7 +182,7 @@ KEYS = (
 """The keys that work on every page, besides the capital letters of the pages in the bar."""
 
 FILTER = KeyBinding(
-    "slash", "filter", "/", "filter", "filter the rows by name; esc clears the filter"
+    "slash", "filter", "/", "filter", "filter the rows by some words; esc clears the filter"
 )
 FORMAT = KeyBinding("f", "format", "f", "format", "show contents as text, JSON or bytes")
 COPY = KeyBinding("y", "copy", "y", "copy", "copy the record as JSON to the clipboard")

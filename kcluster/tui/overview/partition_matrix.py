@@ -258,7 +258,9 @@ def _legend(
     replicas = [replica for partition in shown_partitions for replica in partition.replicas]
     roles = set(map(view.role_of, replicas))
     entries: list[tuple[Span, str]] = [
-        ((letter, style), words) for role, (letter, style, words) in ROLES.items() if role in roles
+        ((letter, style), _describe_down(view, replicas) if role == "down" else words)
+        for role, (letter, style, words) in ROLES.items()
+        if role in roles
     ]
     if has_bars and any(replica.size for replica in replicas):
         entries.append(((symbols.fill + symbols.segment_end, "bar"), "segment"))
@@ -267,3 +269,12 @@ def _legend(
         if any(replica.log_start for replica in replicas):
             entries.append(((symbols.none, "dim"), "deleted"))
     return [(symbol, (f" {words}", "dim")) for symbol, words in entries]
+
+
+def _describe_down(view: View, replicas: Sequence[ReplicaStatus]) -> str:
+    """Return the words for the role "down", which the replicas of a running broker also have while
+    it does not respond."""
+    ids = {replica.broker for replica in replicas if view.role_of(replica) == "down"}
+    _, _, down = ROLES["down"]
+    words = {"no response" if view.state_of(id) == "running" else down for id in ids}
+    return " or ".join(sorted(words))

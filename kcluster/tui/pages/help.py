@@ -12,18 +12,21 @@ from kcluster.tui.widgets.lines import Line, labelled_lines, wrap_lines
 
 TERMS = (
     ("L F f", "leader, follower in the ISR, follower that is not in the ISR", None),
-    ("x p !", "the broker of this replica is down, it is paused, its log has failed", None),
+    ("x p !", "the broker is down or does not respond; it is paused; the log has failed", None),
+    ("Lx Lp", "the same for a leader that no other replica has replaced yet", None),
+    ("no response", "the broker runs, but does not respond; its figures are old", "local"),
+    ("no response", "the cluster lists the broker, but the TUI cannot reach it", "external"),
     ("ISR", "in-sync replicas; with <min, they are too few, and acks=all is refused", None),
     ("lag", "records by which a replica is behind its leader; of a broker, their sum", None),
+    ("group lag", "records after the offsets that a group has committed", None),
     ("HIGH-WM", "high watermark: consumers can read the records below it", None),
-    ("URP", "under-replicated partitions: fewer replicas in the ISR than assigned", None),
     ("disk", "size of the broker's logs; the file system is shown when 90% full", None),
-    ("in out", "bytes from producers and to consumers, without replication", "local"),
+    ("in out", "bytes of clients in the header; of a broker, with replication", "local"),
     ("clients", "open connections, and kcluster's own clients of the last ten seconds", "local"),
     ("REC/S", "records written in a second, as an average of the last five seconds", "local"),
     ("REC/S", "records written in a second; of a broker, to the partitions it leads", "external"),
     ("polls", "a change that is undone between two polls is not seen", "external"),
-    ("mouse", "a click does what Enter or the letter does; Shift lets you select text", None),
+    ("mouse", "a click selects a row, a second one opens it; Shift lets you select text", None),
 )
 """Explanations of letters and words in the TUI. The third value is as `KeyBinding.only`."""
 
@@ -46,7 +49,7 @@ class Help(ScrollPage):
         rows: list[Line] = []
         if page_lines := self._key_lines(self._page.keys, width):
             rows += [((f"  on this page: {self._page.name}", "title"),), *page_lines, ()]
-        rows.append((("  everywhere", "title"),))
+        rows.append((("  everywhere, unless the page uses the key", "title"),))
         letters = " ".join(name[0] for name in self._pages)
         rows += _entry_lines(letters, "key", "the pages in the bar at the top", width)
         rows += self._key_lines(keys.KEYS, width)
