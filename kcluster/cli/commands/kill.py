@@ -117,7 +117,7 @@ def kill_broker(
         "--timeout TIME",
         "Longest time to wait for each step of --wait. Default: 30s, plus the broker's session"
         " after a silent kill. It also limits how long --check waits after the last restart;"
-        " default there: 60s.",
+        " there, 60s is the default, and with --wait also the minimum.",
     ),
     times: int = option(
         "--times N",

@@ -106,6 +106,12 @@ class KillPlan(msgspec.Struct, kw_only=True):
         for a silent kill, and otherwise 0."""
         return cluster_file.broker_session_ms if self.is_silent or cluster_file.like_kafka else 0
 
+    def step_timeout_ms(self, cluster_file: ClusterFile) -> int:
+        """Return how long each kill may take to reach the stage `until`."""
+        if self.timeout_ms is None:
+            return TIMEOUT_MS + self.detection_delay_ms(cluster_file)
+        return self.timeout_ms
+
     def is_followed_by_restart(self, cluster_file: ClusterFile) -> bool:
         """Whether the supervisor starts the killed processes again. The restart policy "always"
         does not apply to a process that a command has shut down cleanly."""
@@ -151,10 +157,8 @@ def execute_plan(
     says whether the caller wants no more kills. `before_kill` is called before each kill that
     has a timeline."""
     result = KillResult()
-    timeout_ms = plan.timeout_ms
+    timeout_ms = plan.step_timeout_ms(cluster_file)
     unnoticed_ms = plan.detection_delay_ms(cluster_file)
-    if timeout_ms is None:
-        timeout_ms = TIMEOUT_MS + unnoticed_ms
     try:
         if plan.pauses_followers and plan.selector.leader_of is not None:
             result.ahead = kill_leader_ahead_of_isr(

@@ -44,6 +44,15 @@ NOTE_S: Final = 2.0
 """After this time, the check says what it waits for."""
 
 
+def recovery_timeout_ms(plan: KillPlan) -> int:
+    """Return how long the check waits after the last restart. A timeout beside `--wait` is meant
+    for that step, which may be far shorter than a recovery, so it can only extend this wait."""
+    default_ms = int(LOAD.settle_s * 1000)
+    if plan.timeout_ms is None:
+        return default_ms
+    return plan.timeout_ms if plan.until == "none" else max(plan.timeout_ms, default_ms)
+
+
 class KillCheck:
     """Runs a checked load from before the first kill until the outage of the last one is over."""
 
@@ -64,7 +73,8 @@ class KillCheck:
         self._on_note = on_note
         self._is_interrupted = is_interrupted
         self._load = CheckedLoad(LOAD, cluster_file.name, command)
-        self._timeout_ms = int(LOAD.settle_s * 1000) if plan.timeout_ms is None else plan.timeout_ms
+        self._step_timeout_ms = plan.step_timeout_ms(cluster_file)
+        self._timeout_ms = recovery_timeout_ms(plan)
         self._deadline_s = 0.0
         self._victims: set[int] = set()
         self._image: ClusterImage | None = None
@@ -112,7 +122,7 @@ class KillCheck:
             return self._explain_missing_replicas()
         exits_ns = [victim.died for victim in result.timelines[-1].victims.values()]
         if not all(exits_ns):
-            return f"a process did not exit within {format_duration(self._timeout_ms)}"
+            return f"a process did not exit within {format_duration(self._step_timeout_ms)}"
         restart_s = max(exits_ns) / 1e9 + (self._plan.restart_after_ms or 0) / 1000
         self._deadline_s = restart_s + self._timeout_ms / 1000
         if self._outlook.unwritable:

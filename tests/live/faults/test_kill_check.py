@@ -115,6 +115,14 @@ def test_the_timeout_counts_from_the_planned_restart(cluster: Cluster) -> None:
     assert kill(cluster, "2 --restart-after 6s --timeout 5s --check").returncode == 0
 
 
+def test_the_timeout_of_a_step_does_not_cut_the_check_short(cluster: Cluster) -> None:
+    with start_kill(cluster, "2 --wait elected --timeout 1s --restart-after 2s --check") as process:
+        wait_until(lambda: state_of(cluster, 2) == "killed", "the kill")
+        assert kcluster("fault", "link", "2/1,3", "--for", "5s", "-c", cluster.name).returncode == 0
+        check = json.loads(process.communicate(timeout=COMMAND_S)[0])["check"]
+    assert process.returncode == 0, check["notes"]
+
+
 def test_a_check_whose_broker_does_not_catch_up_is_incomplete(cluster: Cluster) -> None:
     with start_kill(cluster, "2 --restart-after 2s --timeout 2s --check") as process:
         wait_until(lambda: state_of(cluster, 2) == "killed", "the kill")
