@@ -99,8 +99,10 @@ class KillPrinter:
 
         from kcluster.tools.chaos.reports.wording import kill_verdict
 
-        mark = MARKS.get(report.verdict, "wrong")
-        output.print_marked_line(mark, kill_verdict(report, self._count_kills(result)))
+        is_ok_but_failed = report.verdict == "ok" and result.failure
+        mark = "warning" if is_ok_but_failed else MARKS.get(report.verdict, "wrong")
+        verdict = kill_verdict(report, self._count_kills(result), result.failure)
+        output.print_marked_line(mark, verdict)
         if impact is not None:
             print_impact(impact, has_own_topic=True)
         self._print_cluster(result)

@@ -113,11 +113,7 @@ def print_text_report(report: LoadReport) -> None:
     if report.other_topics is not None:
         print_impact(report.other_topics, has_own_topic=True)
     print_findings(report)
-    whole = [replica for replica in report.replicas if not replica.problem]
-    replicas = f"{len(whole)} of {pluralize(len(report.replicas), 'replica')}"
-    output.print_line(
-        f"{replicas} read to their high watermark; {wording.verdict_sentence(report)}"
-    )
+    output.print_line(f"{wording.replicas_read_note(report)}; {wording.verdict_sentence(report)}")
 
 
 def print_impact(impact: TopicImpact, *, has_own_topic: bool) -> None:

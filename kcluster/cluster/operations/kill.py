@@ -133,6 +133,14 @@ class KillResult(msgspec.Struct, kw_only=True):
     """Why the kills ended early: one was refused, or did not reach its stage in time."""
     is_interrupted: bool = False
 
+    @property
+    def failure(self) -> str:
+        """The word for a run that has not gone as planned: "failed" or "interrupted". It is "" for
+        any other run."""
+        if self.error is not None:
+            return "failed"
+        return "interrupted" if self.is_interrupted else ""
+
 
 class FailoverStageStats(msgspec.Struct, frozen=True):
     """The median and the worst time from a kill to one failover stage, over several kills."""
@@ -198,6 +206,34 @@ def execute_plan(
         result.error = error
     result.is_interrupted = should_stop()
     return result
+
+
+def update_error(connections: ProcessConnections, plan: KillPlan, result: KillResult) -> None:
+    """Let the error of `result` describe the cluster as it is now. Call this if time has passed
+    since `execute_plan`, because killed processes may have returned."""
+    error = result.error
+    if error is None or not result.timelines:
+        return
+    try:
+        snapshot = connections.snapshot()
+    except UsageError as unreadable:
+        problems = unreadable.what
+        hint = unreadable.hint
+        is_healthy = False
+    else:
+        problems, hint = explain_problems(snapshot)
+        is_healthy = snapshot.is_healthy
+    last = result.timelines[-1]
+    if has_reached_stage(last, plan.until):
+        what = f"kill {len(result.timelines) + 1} of {plan.times} has failed"
+        then = f'the reason at that time was "{error.what}"'
+        remedy = "the same command with --wait recovered" if plan.until != "recovered" else hint
+    else:
+        what = error.what
+        then = f"the last step within that time was {last.stage!r}"
+        remedy = "the same command with a longer --timeout"
+    why = f"{then}; now, {problems}"
+    result.error = UsageError(what, why, remedy if is_healthy else hint, error.exit_code)
 
 
 def _repeat_kills(

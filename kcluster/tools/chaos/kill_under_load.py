@@ -14,7 +14,7 @@ from typing import Final
 from kcluster.basics import clock
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import broker_names, format_duration
-from kcluster.cluster.operations.kill import KillPlan, KillResult
+from kcluster.cluster.operations.kill import KillPlan, KillResult, update_error
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import UsageError
@@ -109,7 +109,9 @@ class KillCheck:
         else:
             load.limit_waits(max(round(self._deadline_s - clock.monotonic()), BROKEN_SETTLE_S))
         load.stop_and_drain(self._outlook.down_brokers)
-        return result, load.check_and_report()
+        report = load.check_and_report()
+        update_error(self._connections, self._plan, result)
+        return result, report
 
     def _write_through_outage(self, result: KillResult) -> str:
         """Wait until the outage is over, as far as it will ever be. Return why the load has not

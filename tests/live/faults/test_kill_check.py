@@ -108,7 +108,38 @@ def test_a_dead_follower_that_stays_in_the_isr_is_no_pass(cluster: Cluster) -> N
 def test_kills_that_end_early_are_counted_in_the_verdict(cluster: Cluster) -> None:
     result = kill(cluster, "2 --times 2 --interval 0 --restart-after 2s --check")
     assert result.returncode == 1
+    assert result.stdout.startswith("! failed, but nothing lost")
     assert "through 1 of 2 kills" in result.stdout
+    assert "error: kill 2 of 2 has failed" in result.stderr
+    assert result.stderr.endswith("try: the same command with --wait recovered\n")
+
+
+def test_a_step_that_times_out_is_no_pass_and_its_error_is_up_to_date(cluster: Cluster) -> None:
+    result = kill(cluster, "2 --wait recovered --timeout 1s --restart-after 2s --check")
+    assert (result.returncode, result.stdout[:8]) == (124, "! failed")
+    error = result.stderr.partition("error: ")[2]
+    assert error.startswith("the step 'recovered' was not reached within 1s")
+    assert "broker 2" not in error and "start-broker" not in error
+
+
+def test_an_error_says_how_to_start_a_broker_that_is_still_down(cluster: Cluster) -> None:
+    result = kill(cluster, "2 --times 2 --interval 0 --check")
+    assert result.returncode == 1
+    follow_hint(result.stderr, "try: ")
+    assert state_of(cluster, 2) == "running"
+
+
+def test_records_after_a_power_loss_are_found_below_the_old_end(cluster: Cluster) -> None:
+    load = cluster.topic("load", num_partitions=1)
+    earlier = kcluster("load", "--duration", "2s", "--rate", "5000", "-c", cluster.name)
+    assert earlier.returncode == 0
+    result = kill(cluster, "--all --power-loss --restart-after 1s --check -o json")
+    check = json.loads(result.stdout)["check"]
+    run = check["load"]["run"].encode()
+    readable = {record.value for record in load.records() if record.value.startswith(run)}
+    assert readable
+    assert check["lost"] == check["acknowledged"] - len(readable)
+    assert "unseen" not in check["anomalies"]
 
 
 def test_the_timeout_counts_from_the_planned_restart(cluster: Cluster) -> None:

@@ -14,6 +14,7 @@ from kcluster.tools.chaos.reports.report import (
     LoadReport,
     LoadSettings,
     LoadTimeline,
+    ReplicaReport,
 )
 from tests.support.observe.fake_journal import NOON_MS
 
@@ -58,7 +59,18 @@ def small(verdict: str = "ok", **fields: object) -> LoadReport:
         repeated=0,
         errors={},
         anomalies={},
-        replicas=[],
+        replicas=[
+            ReplicaReport(
+                partition=partition,
+                broker=1,
+                is_leader=True,
+                is_in_sync=True,
+                records=0,
+                end_offset=0,
+                problem="",
+            )
+            for partition in range(6)
+        ],
         notes=[],
     )
     return msgspec.structs.replace(report, **fields)

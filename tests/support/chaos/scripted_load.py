@@ -34,6 +34,10 @@ class ScriptedLoad(MadeUpLoad):
     def __init__(self, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         super().__init__(home)
         self.is_reachable = True
+        self.begins = [0, 0]
+        """The log end offsets before the load."""
+        self.first_offsets: dict[int, int] = {}
+        """The offsets that the leaders name for the time at which the load began."""
         self.stale_ends: list[list[FinalPartitionState]] = []
         """What the first Metadata responses describe, one entry for each. Then `ends` follows."""
         self.silent_partitions: set[int] = set()
@@ -59,7 +63,8 @@ class ScriptedLoad(MadeUpLoad):
         monkeypatch.setattr(load_module, "LoadStatusPublisher", lambda *arguments: publisher)
         monkeypatch.setattr(load_module, "connect_admin", self._connect_admin)
         monkeypatch.setattr(LoadTopic, "create_if_missing", lambda *arguments: len(PARTITIONS))
-        monkeypatch.setattr(LoadTopic, "end_offsets_when_ready", lambda *arguments: [0, 0])
+        monkeypatch.setattr(LoadTopic, "end_offsets_when_ready", lambda *arguments: self.begins)
+        monkeypatch.setattr(LoadTopic, "first_offsets_since", lambda *arguments: self.first_offsets)
         monkeypatch.setattr(LoadTopic, "partition_states", self._partition_states)
         monkeypatch.setattr(LoadTopic, "disagreeing_brokers", self._disagreeing_brokers)
         monkeypatch.setattr(LoadTopic, "offset_bounds", self._offset_bounds)

@@ -35,6 +35,8 @@ class ConsumedRecords:
         """Track the first `offsets_max` offsets, counted from `begin_offset`."""
         self._offsets_max = offsets_max
         self.begin_offset = begin_offset
+        """The log end offset before the load. It falls if the log is truncated below that offset,
+        because the load then writes at lower ones."""
         self.tokens = array("q")
         """The record id (see `record_generator.py`) at each offset; EMPTY if none was received."""
         self.next_offset = begin_offset
@@ -75,14 +77,21 @@ class ConsumedRecords:
             elif offset > expected:
                 _append_bounded(self.gaps, OffsetJump(reader, expected, offset))
             self._positions[reader] = max(expected, offset + 1)
-            self.next_offset = max(self.next_offset, offset + 1)
-            self._store_record_id(offset - self.begin_offset, token)
+            self._store_record_id(offset, token)
+            # A reader goes back after a truncation, and then has to reach the new end.
+            has_gone_back = offset < expected
+            self.next_offset = offset + 1 if has_gone_back else max(self.next_offset, offset + 1)
 
     def record_share_delivery(self, offset: int, token: int) -> None:
         """Store a record that a member of a share group received. The order is not checked, because
         a share group delivers records in any order."""
         with self._lock:
-            self._store_record_id(offset - self.begin_offset, token)
+            self._store_record_id(offset, token)
+
+    def lower_begin_offset(self, offset: int) -> None:
+        """Track the offsets from `offset` on, if it is below `begin_offset`."""
+        with self._lock:
+            self._lower_begin_offset(offset)
 
     def record_ids_below(self, end_offset: int) -> array[int]:
         """Return the id (token) of the record that was received last at each offset from
@@ -93,7 +102,21 @@ class ConsumedRecords:
                 tokens[offset - self.begin_offset] = token
         return tokens
 
-    def _store_record_id(self, index: int, token: int) -> None:
+    def _lower_begin_offset(self, offset: int) -> None:
+        if offset >= self.begin_offset:
+            return
+        added = min(self.begin_offset - offset, self._offsets_max)
+        tokens = array("q", [EMPTY]) * added + self.tokens
+        self.is_cut = self.is_cut or len(tokens) > self._offsets_max
+        self.tokens = tokens[: self._offsets_max]
+        self.changed = [change for change in self.changed if change[0] < offset + len(self.tokens)]
+        self.begin_offset = offset
+        self.next_offset = offset
+
+    def _store_record_id(self, offset: int, token: int) -> None:
+        if token >= 0:
+            self._lower_begin_offset(offset)
+        index = offset - self.begin_offset
         tokens = self.tokens
         if index < 0:
             return
@@ -110,7 +133,7 @@ class ConsumedRecords:
             return
         self.repeated += 1
         if before != token and len(self.changed) < NOTES_MAX:
-            self.changed.append((index + self.begin_offset, before, token))
+            self.changed.append((offset, before, token))
 
 
 def _append_bounded(jumps: list[OffsetJump], jump: OffsetJump) -> None:

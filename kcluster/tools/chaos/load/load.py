@@ -45,6 +45,7 @@ from kcluster.tools.chaos.reports import last_verdict
 from kcluster.tools.chaos.reports.report import LoadFigures, LoadReport, LoadSettings
 
 if TYPE_CHECKING:
+    from kcluster.tools.chaos.load.share_deliveries import PartitionDeliveries
     from kcluster.tools.chaos.load.share_group import LoadShareGroup
 
 __all__ = ["CheckedLoad", "LoadPlan"]
@@ -312,6 +313,7 @@ class CheckedLoad:
             if admin is not None:
                 # Records in flight may have been appended since, and readers may have read them.
                 self._refresh_partition_states(admin)
+            self._lower_begin_offsets(admin)
         if self.plan.has_transactions:
             self._read_with_new_consumer(settle_s)
         if unknown := self._partitions_with_unknown_end:
@@ -368,6 +370,31 @@ class CheckedLoad:
             end.log_start_offset, high_watermark = bounds[state.index]
             if high_watermark >= 0:
                 end.high_watermark = high_watermark
+
+    def _lower_begin_offsets(self, admin: Admin | None) -> None:
+        """Let the check of each partition begin at the lowest offset that the load has written.
+
+        That offset is below the end of the log before the load if the log was truncated. The
+        readers and the acknowledgements usually tell it, but a load may have neither.
+        """
+        leaders = {
+            partition: end.leader
+            for partition, end in enumerate(self._ends)
+            if end.has_leader_responded and end.high_watermark >= 0
+        }
+        begun_ms = self.metrics.begun_ms
+        firsts = {} if admin is None else self._topic.first_offsets_since(admin, leaders, begun_ms)
+        for partition, consumed in enumerate(self._consumed):
+            trackers: list[ConsumedRecords | PartitionDeliveries]
+            trackers = [consumed, self._consumed_again[partition]]
+            if self._share is not None:
+                trackers.append(self._share.deliveries.partitions[partition])
+            streams = self.streams[partition :: self.generator.partitions]
+            acknowledged = (at for stream in streams for at in stream.offsets if at >= 0)
+            begin = min(tracker.begin_offset for tracker in trackers)
+            begin = min(begin, firsts.get(partition, begin), min(acknowledged, default=begin))
+            for tracker in trackers:
+                tracker.lower_begin_offset(begin)
 
     @contextlib.contextmanager
     def _open_admin(self, timeout_s: float) -> Iterator[Admin | None]:

@@ -36,6 +36,16 @@ class PartitionDeliveries:
         """The number of fetches without a response. Each may have used up one delivery of any
         record."""
 
+    def lower_begin_offset(self, offset: int) -> None:
+        """Track the offsets from `offset` on, if it is below `begin_offset`."""
+        if offset >= self.begin_offset:
+            return
+        added = min(self.begin_offset - offset, self.offsets_max)
+        self.begin_offset = offset
+        for column in (self.counts, self.acceptances, self.came_again):
+            column[:] = (bytes(added) + column)[: self.offsets_max]
+        self.confirmed = (array("Q", [0]) * added + self.confirmed)[: self.offsets_max]
+
     def allocate_indexes(self, first_offset: int, last_offset: int) -> range:
         """Return the array indexes of these offsets, and grow the arrays if they are too short."""
         end = min(last_offset + 1 - self.begin_offset, self.offsets_max)
@@ -78,6 +88,7 @@ class DeliveryTracker:
         state = self.partitions[partition]
         count = min(count, BYTE_MAX)
         with self._lock:
+            state.lower_begin_offset(offsets.start)  # The log may have been truncated.
             for index in state.allocate_indexes(offsets.start, offsets.stop - 1):
                 state.counts[index] = max(state.counts[index], count)
                 if 0 < state.confirmed[index] < fetch:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from kcluster.basics import clock
@@ -93,6 +93,22 @@ class LoadTopic:
                 if error.code not in RETRIABLE:
                     break
         raise Unhealthy(f"topic {self.name} cannot be written to", why, "kcluster status")
+
+    def first_offsets_since(
+        self, admin: Admin, leaders: Mapping[int, int], since_ms: int
+    ) -> dict[int, int]:
+        """Return the first offset whose timestamp is at least `since_ms`, by partition.
+
+        `leaders` has the leader of each partition to look up. The result lacks a partition without
+        such a record, and one whose leader does not respond in time."""
+        firsts: dict[int, int] = {}
+        for leader in sorted(set(leaders.values())):
+            led = [index for index in leaders if leaders[index] == leader]
+            tps = [TopicPartition(self.name, index) for index in led]
+            with contextlib.suppress(ApiError):
+                found = admin.do(ops.offsets(tps, since_ms), self.broker_ms)
+                firsts |= {tp.partition: at.offset for tp, at in found.items() if at.offset >= 0}
+        return firsts
 
     def partition_states(self, admin: Admin) -> list[Partition]:
         """The partitions of the topic, by number; empty if no broker describes them."""

@@ -248,6 +248,7 @@ def _check_replicas(
                 records=replica.records,
                 end_offset=replica.end_offset,
                 problem=replica.problem,
+                is_high_watermark_known=end.high_watermark >= 0,
             )
             for replica in replicas
         ]

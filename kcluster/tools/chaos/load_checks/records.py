@@ -120,8 +120,8 @@ class RecordChecker:
     ) -> Sequence[int]:
         """Check the replicas of one partition.
 
-        Return the token (the id of a sent record) at each offset from `begin_offset` on, which is
-        the log end offset before the load. `is_drained` means that the readers have reached the
+        Return the token (the id of a sent record) at each offset from `begin_offset` on, below
+        which the load has written nothing. `is_drained` means that the readers have reached the
         end, so a record that they did not receive is an anomaly.
         """
         checker = _PartitionChecker(self, tp, begin_offset, log_start_offset)

@@ -6,6 +6,8 @@ everything could be checked. The first case says how many faults were triggered:
 than `--min-faults`, and is otherwise skipped if there was none. The program of `kcluster chaos run`
 has a further case, which fails unless it exited with 0, and one that always passes and has the
 warnings about it.
+
+A case that would pass is skipped if records could not be checked at all.
 """
 
 from __future__ import annotations
@@ -24,6 +26,7 @@ from kcluster.tools.chaos.reports.wording import (
     describe_exit,
     fault_count_sentence,
     few_faults_warning,
+    unchecked_records_note,
     verdict_sentence,
 )
 
@@ -99,6 +102,7 @@ def _test_cases(report: LoadReport) -> Iterator[JUnitCase]:
     cases = CASES if report.share is None else {**CASES, SHARE: OF_SHARE_GROUPS}
     case_names = {name for names in cases.values() for name in names}
     others = tuple(name for name in report.anomalies if name not in case_names)
+    unchecked = unchecked_records_note(report)
     for title, names in {**cases, GROUPS: others}.items():
         lines = []
         for name in names:
@@ -107,10 +111,14 @@ def _test_cases(report: LoadReport) -> Iterator[JUnitCase]:
             if anomaly is not None and (anomaly.is_promised or decides_verdict):
                 lines.append(anomaly_heading(name, anomaly, report))
                 lines += anomaly_details(name, anomaly, report)
-        yield JUnitCase(title, "failure", lines)
-    is_incomplete = report.verdict == "incomplete"
-    lines = [verdict_sentence(report), *report.notes] if is_incomplete else []
-    yield JUnitCase(COMPLETE, "error", lines)
+        if unchecked and not lines:
+            yield JUnitCase(title, "skipped", [unchecked])
+        else:
+            yield JUnitCase(title, "failure", lines)
+    if report.verdict == "incomplete":
+        yield JUnitCase(COMPLETE, "error", [verdict_sentence(report), *report.notes])
+    else:
+        yield JUnitCase(COMPLETE, "skipped", [unchecked, *report.notes] if unchecked else [])
     if about := counts_scope_note(report):
         warnings = [f"warning: {hazard.text}" for hazard in report.program_warnings]
         yield JUnitCase(SCOPE, "system-out", [about, *warnings])

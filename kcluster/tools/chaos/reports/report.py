@@ -104,6 +104,8 @@ class ReplicaReport(msgspec.Struct, frozen=True):
     """Exclusive end of the part that was read; -1 if nothing was read."""
     problem: str
     """Why the replica was not read to its end; "" if it was."""
+    is_high_watermark_known: bool = True
+    """Whether a leader has named the high watermark of the partition."""
 
 
 class TransactionCounts(msgspec.Struct, frozen=True):

@@ -75,9 +75,11 @@ def verdict_sentence(report: LoadReport) -> str:
         case "ok" if report.anomalies:
             return "no acknowledged record is missing"
         case "ok" if (share := report.share) is not None:
-            text = "every acknowledged record was accepted, or archived at the delivery limit"
-            unproven = share.probably_accepted + share.probably_archived
-            return f"{text}; for {unproven:,} that cannot be proven" if unproven else text
+            outcome = "accepted, or archived at the delivery limit"
+            if unproven := share.probably_accepted + share.probably_archived:
+                proven = pluralize(share.accepted + share.archived, "record")
+                return f"{proven} {outcome}; for {unproven:,} more, that cannot be proven"
+            return f"every acknowledged record was {outcome}"
         case "incomplete" if report.failed_steps:
             steps = "; ".join(report.failed_steps[:SHOWN_MAX])
             return f"the run is incomplete, because steps of the scenario failed: {steps}"
@@ -117,9 +119,27 @@ def _describe_unchecked(report: LoadReport) -> str:
     return "the check did not finish"
 
 
-def kill_verdict(report: LoadReport, kills: str) -> str:
+def unchecked_records_note(report: LoadReport) -> str:
+    """Return why a loss could have gone unnoticed in a whole partition, or "" if it could not."""
+    if report.verdict in ("ok", "untested"):
+        return ""
+    if report.lacks_acknowledgements:
+        return "no record was acknowledged"
+    return _describe_unchecked(report) if report.unchecked_partitions else ""
+
+
+def replicas_read_note(report: LoadReport) -> str:
+    """Return the words that say how many replicas were read, and how far."""
+    whole = [replica for replica in report.replicas if not replica.problem]
+    text = f"{len(whole)} of {pluralize(len(report.replicas), 'replica')} read"
+    if unknown := sum(not replica.is_high_watermark_known for replica in whole):
+        return f"{text}, {unknown:,} of them without a known high watermark"
+    return f"{text} to their high watermark"
+
+
+def kill_verdict(report: LoadReport, kills: str, failure: str = "") -> str:
     """Return the line with which the report of `kill-broker --check` begins. `kills` counts them,
-    as in "3 kills"."""
+    as in "3 kills". `failure` is `KillResult.failure`."""
     records = f"{pluralize(report.acknowledged, 'record')} through {kills}"
     waited = duration_text(report.longest_partition_gap_ms or 0)
     if given_up := report.unknown + report.failed:
@@ -127,7 +147,8 @@ def kill_verdict(report: LoadReport, kills: str) -> str:
     else:
         writers = f"writers waited at most {waited}"
     if report.verdict == "ok":
-        return f"nothing lost: {records}; {writers}"
+        but = f"{failure}, but " if failure else ""
+        return f"{but}nothing lost: {records}; {writers}"
     if report.lost:
         return f"{report.lost:,} lost of {records}; {writers}"
     if report.verdict != "incomplete":

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import xml.etree.ElementTree as ET
+from array import array
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -9,11 +11,16 @@ from typing import Any
 import pytest
 
 from kcluster.basics.clock import wall_ms
+from kcluster.cli.reports.verdict import print_text_report
 from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.tools.chaos.load import load as load_module
+from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
 from kcluster.tools.chaos.load.load import CheckedLoad
+from kcluster.tools.chaos.load.record_generator import EMPTY
 from kcluster.tools.chaos.load.send_outcomes import OK
+from kcluster.tools.chaos.load.share_deliveries import DeliveryTracker
 from kcluster.tools.chaos.load.share_group import LoadShareGroup
+from kcluster.tools.chaos.reports.junit import render_junit
 from kcluster.tools.chaos.reports.report import LoadReport
 from tests.support.chaos.finished_load import CLUSTER, SEQUENCES
 from tests.support.chaos.scripted_load import ScriptedLoad
@@ -288,3 +295,74 @@ def test_a_share_group_must_accept_every_record(
     monkeypatch.setattr(LoadShareGroup, "wait_until_consumed", wait_until_consumed)
     monkeypatch.setattr(LoadShareGroup, "delete", lambda group: "")
     assert finish(start_load(script, has_share_group=True)).verdict == verdict
+
+
+# --- a log that was truncated below the offset at which the load began
+
+
+@pytest.mark.parametrize("witness", ["readers", "acknowledgements", "leaders"])
+def test_records_below_the_first_offset_are_not_lost(script: ScriptedLoad, witness: str) -> None:
+    script.begins = [1_000, 1_000]
+    script.store(0, SEQUENCES[1:])
+    if witness != "acknowledgements":
+        for stream in script.streams:
+            stream.offsets[:] = array("q", [-1] * len(SEQUENCES))
+    if witness == "leaders":
+        script.first_offsets = {0: 0, 1: 0}
+    report = finish(start_load(script, acks=1, readers=int(witness == "readers")))
+    assert (report.lost, list(report.anomalies)) == (1, ["lost-write"])
+
+
+def test_transactions_below_the_first_offset_are_not_lost(script: ScriptedLoad) -> None:
+    script.begins = [1_000, 1_000]
+    script.use_one_transaction(OK)
+    report = finish(start_load(script, readers=0))
+    assert (report.verdict, report.anomalies) == ("ok", {})
+
+
+def test_a_reader_that_went_back_has_to_reach_the_end_again() -> None:
+    consumed = ConsumedRecords(1_000)
+    for token, offset in enumerate([1_000, 1_001, 7, 8]):
+        consumed.record_received("reader", offset, token)
+    assert (consumed.begin_offset, consumed.next_offset) == (7, 9)
+    assert [consumed.tokens[offset - 7] for offset in (7, 8, 1_000, 1_001)] == [2, 3, 0, 1]
+
+
+def test_a_truncation_does_not_raise_the_number_of_tracked_offsets() -> None:
+    consumed = ConsumedRecords(10**12, offsets_max=10)
+    for token, offset in enumerate([10**12, 10**12, 7]):
+        consumed.record_received("reader", offset, token)
+    assert consumed.is_cut
+    assert list(consumed.record_ids_below(10**13)) == [2] + [EMPTY] * 9
+
+
+def test_deliveries_below_the_first_offset_are_kept() -> None:
+    deliveries = DeliveryTracker([10], offsets_max=100)
+    deliveries.on_delivery(0, range(10, 11), count=2, fetch=1)
+    deliveries.on_accept_confirmed(0, 10, 10)
+    deliveries.on_delivery(0, range(8, 9), count=1, fetch=2)
+    [partition] = deliveries.partitions
+    assert (partition.begin_offset, list(partition.counts)) == (8, [1, 0, 2])
+    assert [bool(moment) for moment in partition.confirmed] == [False, False, True]
+
+
+def test_no_replica_is_said_to_be_read_to_an_unknown_high_watermark(
+    script: ScriptedLoad, capsys: pytest.CaptureFixture[str]
+) -> None:
+    script.without_high_watermark = {0}
+    print_text_report(finish(start_load(script)))
+    printed = capsys.readouterr()
+    assert "the high watermark of load-0 is not known" in printed.err
+    assert "4 of 4 replicas read, 2 of them without a known high watermark;" in printed.out
+
+
+@pytest.mark.parametrize("has_loss", [False, True])
+def test_no_junit_case_passes_if_a_partition_is_unchecked(
+    script: ScriptedLoad, has_loss: bool
+) -> None:
+    script.silent_partitions = {0}
+    if has_loss:
+        script.store(1, SEQUENCES[:-1])
+    [suite] = ET.fromstring(render_junit(finish(start_load(script))))
+    assert [case.get("name") for case in suite if not len(case)] == []
+    assert (suite.get("failures"), suite.get("errors")) == (("1", "0") if has_loss else ("0", "1"))

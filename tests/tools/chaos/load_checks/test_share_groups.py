@@ -57,7 +57,7 @@ class History(DeliveryTracker):
             load=small().load,
             metrics=metrics,
             result=result,
-            replicas=[],
+            replicas=small().replicas,
             notes=[],
             repeated=0,
             is_settled=True,
@@ -112,7 +112,9 @@ def test_a_record_may_come_again_after_an_acceptance_with_an_unknown_result() ->
     history.on_accept_start(0, ORDINARY)
     report = history.report()
     assert (exit_code(report), report.share) == (0, ShareCounts(3, 9, probably_accepted=1))
-    assert "for 1 that cannot be proven" in wording.verdict_sentence(report)
+    assert wording.verdict_sentence(report) == (
+        "9 records accepted, or archived at the delivery limit; for 1 more, that cannot be proven"
+    )
     history.deliver(ORDINARY, 2)
     history.accept(ORDINARY)
     assert (exit_code(history.report()), history.report().share) == (0, ShareCounts(3, 10))
