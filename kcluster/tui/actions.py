@@ -28,6 +28,7 @@ from kcluster.supervisor_client.process_commands import (
     format_process_command,
     process_names,
 )
+from kcluster.tools.chaos.load.plan import DEFAULT_TOPIC
 from kcluster.tui.view import View
 from kcluster.tui.widgets.dialog import Menu, MenuChoice, confirm_menu
 from kcluster.wire.bus import control as c
@@ -234,8 +235,9 @@ def kill_leader_ahead_action(view: View, partition: PartitionStatus) -> ClusterA
     )
 
 
-def load_test_command_line(view: View) -> str:
-    return _command_line(view, " ".join(LOAD))
+def load_test_command_line(view: View, topic: str = DEFAULT_TOPIC) -> str:
+    options = () if topic == DEFAULT_TOPIC else ("--topic", topic)
+    return _command_line(view, " ".join([LOAD[0], *options, *LOAD[1:]]))
 
 
 # --- keys and menus -----------------------------------------------------------------------

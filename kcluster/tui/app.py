@@ -22,6 +22,7 @@ from kcluster.observe.diagnosis.problems import ENDED
 from kcluster.observe.diagnosis.steps import Step
 from kcluster.observe.watch import ClusterUpdate
 from kcluster.supervisor_client.process_commands import ProcessCommand
+from kcluster.tools.chaos.load.plan import TopicChosen
 from kcluster.tools.chaos.load.status_files import list_loads
 from kcluster.tui import actions, keys
 from kcluster.tui.feeds import LoadRunThread, PageFetchThread, run_in_thread, start_action
@@ -550,11 +551,19 @@ class Top(App[str]):
     def _start_load(self) -> None:
         view = self.view
         state = view.load = LoadState("starting", command=actions.load_test_command_line(view))
-        view.add_command_event(state.command)
+
+        def show_topic(chosen: TopicChosen) -> None:
+            state.command = actions.load_test_command_line(view, chosen.topic)
+            view.add_command_event(state.command)
+            if chosen.warning:
+                view.add_command_event(chosen.warning)
+                view.show_note(chosen.warning, "warn")
+
         self._load_thread = LoadRunThread(
             view.name,
             lambda latest: self.call_in_event_loop(lambda: state.update(latest)),
             lambda problem: self.call_in_event_loop(lambda: state.fail(problem)),
+            lambda chosen: self.call_in_event_loop(lambda: show_topic(chosen)),
         )
         self._kills.append(self._load_thread.kill)
         view.other_loads.own.add(self._load_thread.pid)

@@ -17,7 +17,7 @@ import msgspec
 
 from kcluster.errors import KclusterError
 from kcluster.processes.worker import Worker
-from kcluster.tools.chaos.load.plan import LoadPlan, LoadTask
+from kcluster.tools.chaos.load.plan import DEFAULT_TOPIC, LoadPlan, LoadTask, TopicChosen
 from kcluster.tools.chaos.load.status_files import PublishedFigures, PublishedVerdict
 from kcluster.tui.actions import LOAD, ClusterAction
 from kcluster.tui.page import Page
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-TOPIC: Final = "load"
+TOPIC: Final = DEFAULT_TOPIC
 FIGURES_S: Final = 0.4
 """The minimum time between two updates of the load's figures, so that its rate does not flicker."""
 
@@ -99,6 +99,7 @@ class LoadRunThread(threading.Thread):
         cluster: str,
         on_figures: Callable[[PublishedFigures | PublishedVerdict], object],
         on_problem: Callable[[str], object],
+        on_topic: Callable[[TopicChosen], object],
     ) -> None:
         super().__init__(name="load", daemon=True)
         self.report: LoadReport | None = None
@@ -106,12 +107,13 @@ class LoadRunThread(threading.Thread):
         """The error message of a load that failed and so has no report."""
         self._on_figures = on_figures
         self._on_problem = on_problem
+        self._on_topic = on_topic
         self._shown_s = 0.0
         plan = LoadPlan(
             topic=TOPIC, duration_s=None, rate=500, size=1000, settle_s=20, retention_bytes=4 << 20
         )  # as in LOAD
         command = shlex.join(["kcluster", *LOAD, "--cluster", cluster])
-        task = LoadTask(plan, command, cluster, waits_for_repair=False)
+        task = LoadTask(plan, command, cluster, waits_for_repair=False, avoids_foreign_topic=True)
         self._worker: Worker[LoadReport] = Worker(
             "load", "kcluster.tools.chaos.load.run.run_load", task
         )
@@ -137,6 +139,8 @@ class LoadRunThread(threading.Thread):
     def _show_progress(self, progress: object) -> None:
         from kcluster.tools.chaos.reports import report  # noqa: PLC0415 - too slow for the start of the TUI
 
+        if isinstance(progress, TopicChosen):
+            self._on_topic(progress)
         due_s = self._shown_s + FIGURES_S
         if isinstance(progress, report.LoadFigures) and progress.seconds >= due_s:
             self._shown_s = progress.seconds

@@ -130,6 +130,7 @@ def kill_broker(
     check: bool = flag(
         "--check",
         "Write and read records in the topic load until the outage is over, and report lost ones."
+        " If that topic has records of other programs, the check uses kcluster-load."
         " With -o wide, the report has all figures of kcluster load.",
     ),
     seed: int | None = option("--seed SEED", "Make --random choose the same brokers as before."),

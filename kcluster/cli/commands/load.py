@@ -174,10 +174,14 @@ class _ProgressPrinter:
         self._printed_s = 0.0
 
     def print(self, progress: Progress) -> None:
+        from kcluster.tools.chaos.load.plan import TopicChosen
         from kcluster.tools.chaos.load.run import WritingEnded
 
         if isinstance(progress, str):
             output.note(progress)
+        elif isinstance(progress, TopicChosen):
+            if progress.warning:
+                output.warning(progress.warning)
         elif isinstance(progress, WritingEnded):
             output.erase_progress()
             output.note(self._format_progress(progress.figures, progress.figures.acknowledged, 0.0))

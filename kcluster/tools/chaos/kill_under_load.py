@@ -8,6 +8,7 @@ The check leaves out each step that cannot come, as `recovery_outlook.py` says.
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -25,6 +26,8 @@ from kcluster.observe.diagnosis.texts import format_steps
 from kcluster.supervisor_client.cluster_file import ClusterFile
 from kcluster.supervisor_client.process_commands import process_names
 from kcluster.tools.chaos.load.load import BROKEN_SETTLE_S, CheckedLoad, LoadPlan
+from kcluster.tools.chaos.load.plan import LoadTask
+from kcluster.tools.chaos.load.topic_choice import choose_topic
 from kcluster.tools.chaos.recovery_outlook import RecoveryOutlook, foresee_recovery
 from kcluster.tools.chaos.reports.report import LoadReport
 
@@ -72,7 +75,7 @@ class KillCheck:
         self._is_followed_by_restart = plan.is_followed_by_restart(cluster_file)
         self._on_note = on_note
         self._is_interrupted = is_interrupted
-        self._load = CheckedLoad(LOAD, cluster_file.name, command)
+        self._task = LoadTask(LOAD, command, cluster_file.name, avoids_foreign_topic=True)
         self._step_timeout_ms = plan.step_timeout_ms(cluster_file)
         self._timeout_ms = recovery_timeout_ms(plan)
         self._deadline_s = 0.0
@@ -82,14 +85,14 @@ class KillCheck:
     def run(self, kill: Callable[[], KillResult]) -> tuple[KillResult, LoadReport]:
         """Call `kill`, which kills brokers as planned, while a load writes and reads records.
         Return its result and the load's report. Raises UsageError if the load cannot begin."""
-        load = self._load
-        self._on_note(f"the check writes and reads only its own topic, {LOAD.topic}")
+        load = self._create_load()
+        self._load = load
         self._read_outlook()
         if self._outlook.unwritable:
             self._note_unwritable_partitions()
             load.give_up_on_recovery()
         load.prepare()
-        self._read_outlook()  # The topic may be new.
+        self._read_outlook()  # The partitions of a new topic have leaders only now.
         load.start()
         sends = load.count_sends()
         clock.wait_until(
@@ -112,6 +115,18 @@ class KillCheck:
         report = load.check_and_report()
         update_error(self._connections, self._plan, result)
         return result, report
+
+    def _create_load(self) -> CheckedLoad:
+        chosen = choose_topic(self._task)
+        if chosen.warning:
+            self._on_note(chosen.warning)
+        self._on_note(f"the check writes and reads only its own topic, {chosen.topic}")
+        plan = replace(LOAD, topic=chosen.topic)
+        return CheckedLoad(plan, self._task.cluster, self._task.command)
+
+    @property
+    def _topic(self) -> str:
+        return self._load.plan.topic
 
     def _write_through_outage(self, result: KillResult) -> str:
         """Wait until the outage is over, as far as it will ever be. Return why the load has not
@@ -156,7 +171,7 @@ class KillCheck:
             else:
                 sends = sends or self._load.count_sends()
                 if not clock.wait_until(partial(self._has_records, sends), MOMENT_S, POLL_S):
-                    awaited = f"each partition of {LOAD.topic} to acknowledge records"
+                    awaited = f"each partition of {self._topic} to acknowledge records"
             if not awaited or self._is_interrupted() or clock.monotonic() > self._deadline_s:
                 return awaited
             if awaited != noted and clock.monotonic() > note_s:
@@ -180,7 +195,7 @@ class KillCheck:
         self._snapshot = build_snapshot(description, self._image, reports={})
         restarted = self._victims if self._is_followed_by_restart else ()
         self._outlook: RecoveryOutlook = foresee_recovery(
-            description, self._snapshot, LOAD.topic, restarted
+            description, self._snapshot, self._topic, restarted
         )
 
     @property
@@ -189,7 +204,7 @@ class KillCheck:
         return {
             replica.broker
             for partition in self._snapshot.partitions
-            if partition.topic == LOAD.topic
+            if partition.topic == self._topic
             for replica in partition.replicas
         }
 
@@ -198,9 +213,9 @@ class KillCheck:
         with this name may have a user's records."""
         brokers = sorted(self._topic_brokers | self._victims)
         ids = ",".join(map(str, brokers))
-        command = f"kcluster reassign {LOAD.topic}-0 --to {ids} --replicas {len(brokers)} --wait"
+        command = f"kcluster reassign {self._topic}-0 --to {ids} --replicas {len(brokers)} --wait"
         names = broker_names(self._victims)
-        return f"topic {LOAD.topic} has no replica on {names}; to add one: {command}"
+        return f"topic {self._topic} has no replica on {names}; to add one: {command}"
 
     def _note_unwritable_partitions(self) -> None:
         names = partition_names(self._outlook.unwritable)

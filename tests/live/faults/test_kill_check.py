@@ -64,6 +64,18 @@ def test_the_report_begins_with_the_verdict_and_names_the_new_leaders(cluster: C
     assert orders.records() == []
 
 
+def test_the_check_stays_out_of_a_users_topic(cluster: Cluster) -> None:
+    load = cluster.topic("load", num_partitions=1, replication_factor=1)
+    load.send("truck 1")
+    result = kill(cluster, "--leader-of load-0 --restart-after 100ms --check")
+    assert result.returncode == 0
+    assert "so topic kcluster-load takes its place" in result.stderr
+    stored = json.loads(kcluster("chaos", "report", "-c", cluster.name, "-o", "json").stdout)
+    assert stored["load"]["topic"] == "kcluster-load"
+    assert len(cluster.topic("kcluster-load").records()) == stored["acknowledged"]
+    assert [record.value for record in load.records()] == [b"truck 1"]
+
+
 def test_the_wide_report_has_all_figures(cluster: Cluster) -> None:
     lines = kill(cluster, "2 --restart-after 100ms --check -o wide").stdout.splitlines()
     beginnings = ["kill 1 of 1", "✓ nothing lost", "1 kill", "1 fault", "sent ", COUNTS, "18 of 18"]

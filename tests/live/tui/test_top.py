@@ -15,6 +15,7 @@ import psutil
 import pytest
 from textual.pilot import Pilot
 
+from kcluster import Cluster
 from kcluster.basics.clock import format_time_of_day
 from kcluster.basics.wording import pluralize
 from kcluster.observe import watch as cluster_watch
@@ -354,6 +355,27 @@ def test_a_load_runs_from_the_screen_and_is_judged(cluster: LiveCluster) -> None
         await screen.until_seen("lost 0", "duplicated 0")
 
     play(story)
+
+
+@pytest.mark.extended
+def test_the_load_stays_out_of_a_users_topic(own_cluster: Callable[..., LiveCluster]) -> None:
+    own_cluster("trucks", brokers=1)
+    with Cluster.attach("trucks") as attached:
+        load = attached.topic("load")
+        load.send("truck 1")
+
+        async def run() -> None:
+            app = make_top("trucks")
+            async with app.run_test(size=(160, 40)) as pilot:
+                screen = Screen(app, pilot)
+                await screen.until_seen("load-0")
+                await screen.press("g")
+                await screen.until_seen("load --topic kcluster-load", "takes its place", "rec/s")
+                await screen.press("g")
+                await screen.until_seen("lost 0")
+
+        asyncio.run(run())
+        assert [record.value for record in load.records()] == [b"truck 1"]
 
 
 def test_a_load_that_cannot_start_says_why(

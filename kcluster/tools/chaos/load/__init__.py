@@ -4,6 +4,7 @@ load                the whole test, step by step: begin here
 run                 runs a load from its first record to its report
 plan                the settings of a load
 topic               creates the topic, and reads the state of its partitions
+topic_choice        keeps a load out of a topic that has a user's records
 record_generator    keys and values that say which send they belong to
 client_thread       the base class of the writer and reader threads
 writer              the threads that write records

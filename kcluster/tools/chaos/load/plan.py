@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from kcluster.client.transport.connect import ConnectionTarget
 
+DEFAULT_TOPIC: Final = "load"
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LoadPlan:
-    topic: str = "load"
+    topic: str = DEFAULT_TOPIC
     partitions: int = 6
     """The number of partitions, if the topic has to be created."""
     replication_factor: int | None = None
@@ -54,3 +56,15 @@ class LoadTask:
     waits_for_repair: bool = True
     """Whether the load waits at its end for a local cluster that cannot recover without a command.
     A script may still run that command."""
+    avoids_foreign_topic: bool = False
+    """Whether the load takes another topic if its own has a user's records. Otherwise it only warns
+    about the default topic."""
+
+
+@dataclass(frozen=True, slots=True)
+class TopicChosen:
+    """The first progress report of `run_load`."""
+
+    topic: str
+    warning: str = ""
+    """Says that the topic of the plan has a user's records; "" if it has none."""

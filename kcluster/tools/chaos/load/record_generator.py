@@ -12,6 +12,7 @@ A *record id*, or token, is the stream and the sequence number in one integer.
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from kcluster.client_core.partitioner import partition_of_key
@@ -26,6 +27,14 @@ FOREIGN: Final = -3
 """Token of a record that begins like this load's records, but was never sent."""
 
 VALUE_BYTES_MIN: Final = 40
+
+VALUE_PATTERN: Final = re.compile(rb"[0-9a-f]{8} [0-9]+ [0-9]+ \.*")
+"""The values of all releases so far. If the format changes, this must still match the old ones."""
+
+
+def is_value_of_any_load(value: bytes | None) -> bool:
+    """Whether the value has the format of a load's values, whatever their run."""
+    return value is not None and VALUE_PATTERN.fullmatch(value) is not None
 
 
 def pack_record_id(stream: int, sequence: int) -> int:

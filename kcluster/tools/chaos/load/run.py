@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 import msgspec
@@ -26,7 +27,8 @@ from kcluster.supervisor_client.cleanup import clean_up_logs
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect
 from kcluster.tools.chaos.load.load import CheckedLoad
-from kcluster.tools.chaos.load.plan import LoadTask
+from kcluster.tools.chaos.load.plan import LoadTask, TopicChosen
+from kcluster.tools.chaos.load.topic_choice import choose_topic
 from kcluster.tools.chaos.reports import last_verdict
 from kcluster.tools.chaos.reports.report import LoadFigures, LoadReport
 
@@ -42,7 +44,7 @@ class WritingEnded(msgspec.Struct, frozen=True):
     figures: LoadFigures
 
 
-Progress = LoadFigures | WritingEnded | str
+Progress = LoadFigures | WritingEnded | TopicChosen | str
 """A progress report of `run_load`. A string is a note for the user."""
 
 
@@ -51,6 +53,11 @@ def run_load(
 ) -> LoadReport:
     """Write until the duration is over or an interrupt arrives. Return the report, which is also
     stored for `kcluster chaos report`. Raises UsageError when the load cannot begin."""
+    chosen = choose_topic(task)
+    on_progress(chosen)
+    if chosen.topic != task.plan.topic:
+        plan = replace(task.plan, topic=chosen.topic)
+        task = replace(task, plan=plan, command=f"{task.command} --topic {chosen.topic}")
     load = CheckedLoad(
         task.plan, task.cluster, task.command, bootstrap=task.bootstrap, target=task.target
     )

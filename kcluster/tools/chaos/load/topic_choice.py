@@ -1,0 +1,126 @@
+"""Finds out whether a user keeps records in the topic of a load, and chooses another topic.
+
+Only the first and the last record of each partition are compared with the records of a load, so
+that a large topic takes no longer than a small one. A record that cannot be read counts as a
+load's, because a check has to work on a cluster that is already broken.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from kcluster.basics.partitions import TopicPartition
+from kcluster.client.admin import Admin, connect_admin
+from kcluster.client.transport.connect import ConnectionTarget
+from kcluster.client_core.batch_reader import (
+    FetchPosition,
+    PartitionFetchSpec,
+    ResponseBatch,
+    fetch,
+)
+from kcluster.errors import KclusterError, UsageError
+from kcluster.tools.chaos.load.plan import DEFAULT_TOPIC, LoadPlan, LoadTask, TopicChosen
+from kcluster.tools.chaos.load.record_generator import is_value_of_any_load
+from kcluster.tools.chaos.load.topic import BROKER_MS, LoadTopic
+from kcluster.tools.chaos.reports import last_verdict
+from kcluster.wire.records.batches import Record, read_record_chunks
+
+OTHER_TOPICS: Final = ("kcluster-load", *(f"kcluster-load{number}" for number in range(2, 10)))
+"""The topics that can take the place of a user's topic, in the order in which they are tried."""
+
+FETCHES_MAX: Final = 20
+"""How many fetches look for a record at one end of a log, where there may be only markers."""
+
+
+def choose_topic(task: LoadTask) -> TopicChosen:
+    """Return the topic to which a load writes. Raises UsageError if no topic can be used."""
+    plan = task.plan
+    if plan.topic != DEFAULT_TOPIC:
+        return TopicChosen(plan.topic)  # The user has chosen this topic.
+    cluster = task.cluster if task.bootstrap is None else None
+    last_verdict.discard_report(cluster)  # The run may fail from here on.
+    foreign = f"topic {plan.topic} has records that no load has written"
+    with connect_admin(task.target or ConnectionTarget(task.bootstrap, cluster)) as admin:
+        if not _has_foreign_records(admin, plan):
+            return TopicChosen(plan.topic)
+        if not task.avoids_foreign_topic:
+            advice = f"to keep them apart, use --topic {OTHER_TOPICS[0]}"
+            return TopicChosen(plan.topic, f"{foreign}, and this load adds its own; {advice}")
+        for name in OTHER_TOPICS:
+            if not _has_foreign_records(admin, replace(plan, topic=name)):
+                return TopicChosen(name, f"{foreign}, so topic {name} takes its place")
+    why = f"{foreign}, and so have {OTHER_TOPICS[0]} to {OTHER_TOPICS[-1]}"
+    raise UsageError("there is no topic for the load", why, "kcluster load --topic NAME")
+
+
+def _has_foreign_records(admin: Admin, plan: LoadPlan) -> bool:
+    """Whether a partition of the plan's topic begins or ends with a record that no load has
+    written. The topic is created if it does not exist. Raises UsageError if that fails."""
+    topic = LoadTopic(plan.topic)
+    topic.create_if_missing(admin, plan)
+    states = topic.partition_states(admin)
+    bounds = topic.offset_bounds(admin, states)
+    for state in states:
+        if state.index not in bounds:
+            continue
+        log_start_offset, high_watermark = bounds[state.index]
+        if log_start_offset == high_watermark:
+            continue
+        tp = TopicPartition(plan.topic, state.index)
+        log = _LeaderLog(admin, state.leader, tp, log_start_offset)
+        for record in (log.first_record(), log.last_record(high_watermark)):
+            if record is not None and not is_value_of_any_load(record.value):
+                return True
+    return False
+
+
+class _LeaderLog:
+    """Reads the records at the ends of a partition. A result is None if there is no such record, or
+    if it cannot be read."""
+
+    def __init__(
+        self, admin: Admin, leader: int, tp: TopicPartition, log_start_offset: int
+    ) -> None:
+        self._admin = admin
+        self._leader = leader
+        self._tp = tp
+        self._log_start_offset = log_start_offset
+
+    def first_record(self) -> Record | None:
+        offset = self._log_start_offset
+        with suppress(KclusterError):
+            for _ in range(FETCHES_MAX):
+                if not (batches := self._fetch_batches(offset)):
+                    break
+                for batch in batches:
+                    if (record := next(self._records(batch), None)) is not None:
+                        return record
+                offset = batches[-1].header.last_offset + 1
+        return None
+
+    def last_record(self, high_watermark: int) -> Record | None:
+        """`high_watermark` is -1 if it is not known."""
+        offset = high_watermark - 1
+        with suppress(KclusterError):
+            for _ in range(FETCHES_MAX):
+                if offset < self._log_start_offset or not (batches := self._fetch_batches(offset)):
+                    break
+                if last := deque(self._records(batches[0]), maxlen=1):
+                    return last[0]
+                offset = min(offset, batches[0].header.base_offset) - 1
+        return None
+
+    def _fetch_batches(self, offset: int) -> Sequence[ResponseBatch]:
+        fetch_spec = PartitionFetchSpec(self._leader, FetchPosition(self._tp, offset))
+        [fetched] = self._admin.do(fetch([fetch_spec], BROKER_MS), BROKER_MS)
+        return fetched.batches
+
+    def _records(self, batch: ResponseBatch) -> Iterator[Record]:
+        """Yield the records of a batch, except those that have been deleted."""
+        if batch.has_records and batch.is_intact:
+            for records in read_record_chunks(batch.data):
+                yield from (item for item in records if item.offset >= self._log_start_offset)

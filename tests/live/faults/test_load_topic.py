@@ -1,0 +1,86 @@
+"""A load recognizes a user's records in its default topic."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from kcluster import Cluster
+from kcluster.basics.partitions import TopicPartition
+from kcluster.client_core import operations as ops
+from kcluster.tools.chaos.load.plan import LoadPlan, LoadTask
+from kcluster.tools.chaos.load.topic_choice import choose_topic
+from tests.support.commands import kcluster
+
+pytestmark = [pytest.mark.live, pytest.mark.extended, pytest.mark.timeout(120)]
+
+OURS = b"2aa7e531 0 17 ".ljust(100, b".")
+"""A value as release 0.1.0 and all later ones write it."""
+FOREIGN = b'{"truck": 1}'
+
+
+@pytest.fixture
+def cluster(live_home: object) -> Iterator[Cluster]:
+    with Cluster(2) as started:
+        yield started
+
+
+def chosen_topic(cluster: Cluster) -> str:
+    return choose_topic(LoadTask(LoadPlan(), "", cluster.name, avoids_foreign_topic=True)).topic
+
+
+@pytest.mark.parametrize(
+    ("values", "topic"),
+    [
+        ([], "load"),
+        ([OURS, OURS], "load"),
+        ([FOREIGN, OURS], "kcluster-load"),
+        ([OURS, FOREIGN], "kcluster-load"),
+        ([OURS, None], "kcluster-load"),
+    ],
+)
+def test_both_ends_of_each_partition_decide(
+    cluster: Cluster, values: list[bytes | None], topic: str
+) -> None:
+    load = cluster.topic("load", num_partitions=3)
+    for value in values:
+        load.send(value, partition=2)
+    assert chosen_topic(cluster) == topic
+
+
+@pytest.mark.parametrize(("last", "topic"), [(OURS, "load"), (FOREIGN, "kcluster-load")])
+def test_markers_and_deleted_records_do_not_count(
+    cluster: Cluster, last: bytes, topic: str
+) -> None:
+    cluster.topic("load", num_partitions=1)
+    producer = cluster.producer(transactional_id="trucks", linger_ms=1_000)
+    with producer, producer.transaction():
+        for value in (FOREIGN, OURS, last):
+            producer.send("load", value)
+    with cluster.admin() as admin:
+        admin.do(ops.delete_records({TopicPartition("load", 0): 1}))
+    assert chosen_topic(cluster) == topic
+
+
+def test_the_other_topic_may_be_a_users_too(cluster: Cluster) -> None:
+    for name in ("load", "kcluster-load"):
+        cluster.topic(name).send(FOREIGN)
+    assert chosen_topic(cluster) == "kcluster-load2"
+
+
+def test_a_partition_without_a_leader_counts_as_ours(cluster: Cluster) -> None:
+    cluster.topic("load", num_partitions=1, replication_factor=1).send(FOREIGN)
+    [partition] = cluster.status().partitions
+    cluster.kill(partition.leader)
+    assert chosen_topic(cluster) == "load"
+
+
+def test_the_command_keeps_its_topic_and_warns_only_of_foreign_records(cluster: Cluster) -> None:
+    words = ("load", "--duration", "300ms", "-c", cluster.name, "--quiet")
+    for _ in range(2):
+        assert kcluster(*words).stderr == ""
+    cluster.topic("load").send(FOREIGN)
+    result = kcluster(*words)
+    assert result.stderr.startswith("warning: topic load has records that no load has written")
+    assert (result.returncode, "bytes to load," in result.stdout) == (0, True)
