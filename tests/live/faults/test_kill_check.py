@@ -55,7 +55,8 @@ def test_the_report_begins_with_the_verdict_and_names_the_new_leaders(cluster: C
     orders = cluster.topic("orders", num_partitions=1)
     result = kill(cluster, "--leader-of orders-0 --restart-after 2s --check")
     verdict, counts = result.stdout.splitlines()
-    match = re.fullmatch(r"✓ nothing lost: ([\d,]+) records through 1 kill; writers .*", verdict)
+    pattern = r"✓ nothing lost in topic load: ([\d,]+) records through 1 kill; writers .*"
+    match = re.fullmatch(pattern, verdict)
     assert match is not None, result.stdout
     assert int(match[1].replace(",", "")) > 2_000, "it has written while the broker was down"
     assert (result.returncode, counts) == (0, COUNTS)
@@ -69,6 +70,7 @@ def test_the_check_stays_out_of_a_users_topic(cluster: Cluster) -> None:
     load.send("truck 1")
     result = kill(cluster, "--leader-of load-0 --restart-after 100ms --check")
     assert result.returncode == 0
+    assert result.stdout.startswith("✓ nothing lost in topic kcluster-load: ")
     assert "so topic kcluster-load takes its place" in result.stderr
     stored = json.loads(kcluster("chaos", "report", "-c", cluster.name, "-o", "json").stdout)
     assert stored["load"]["topic"] == "kcluster-load"

@@ -140,7 +140,9 @@ def replicas_read_note(report: LoadReport) -> str:
 def kill_verdict(report: LoadReport, kills: str, failure: str = "") -> str:
     """Return the line with which the report of `kill-broker --check` begins. `kills` counts them,
     as in "3 kills". `failure` is `KillResult.failure`."""
-    records = f"{pluralize(report.acknowledged, 'record')} through {kills}"
+    count = pluralize(report.acknowledged, "record")
+    topic = f"topic {report.load.topic}"
+    records = f"{count} in {topic} through {kills}"
     waited = duration_text(report.longest_partition_gap_ms or 0)
     if given_up := report.unknown + report.failed:
         writers = f"writers waited {waited}, and gave up {pluralize(given_up, 'record')}"
@@ -148,13 +150,13 @@ def kill_verdict(report: LoadReport, kills: str, failure: str = "") -> str:
         writers = f"writers waited at most {waited}"
     if report.verdict == "ok":
         but = f"{failure}, but " if failure else ""
-        return f"{but}nothing lost: {records}; {writers}"
+        return f"{but}nothing lost in {topic}: {count} through {kills}; {writers}"
     if report.lost:
         return f"{report.lost:,} lost of {records}; {writers}"
     if report.verdict != "incomplete":
         return f"{verdict_sentence(report)}: {records}; {writers}"
     if report.lacks_acknowledgements:
-        return f"incomplete: {verdict_sentence(report)}; {writers}"
+        return f"incomplete: {verdict_sentence(report)} in {topic}; {writers}"
     return f"incomplete, as {_describe_unchecked(report)}: no loss found in {records}; {writers}"
 
 

@@ -108,7 +108,7 @@ def test_a_load_that_has_sent_nothing_is_incomplete() -> None:
 @pytest.mark.parametrize(
     ("anomalies", "facts", "beginning"),
     [
-        ([], {}, "nothing lost: 8 records through 1 kill; writers waited 2 ms, and gave up 2"),
+        ([], {}, "nothing lost in topic load: 8 records through 1 kill; writers waited 2 ms, and"),
         (["lost-write"], {"lost": 3}, "3 lost of 8 records"),
         (["lost-write"], {"lost": 3, "is_settled": False}, "3 lost of 8 records"),
         (["duplicate"], {}, "a guarantee does not hold: 8 records"),
@@ -119,7 +119,9 @@ def test_a_load_that_has_sent_nothing_is_incomplete() -> None:
 def test_the_first_line_of_a_checked_kill_has_the_verdict(
     anomalies: list[str], facts: dict[str, Any], beginning: str
 ) -> None:
-    assert kill_verdict(report(*anomalies, **facts), kills="1 kill").startswith(beginning)
+    verdict = kill_verdict(report(*anomalies, **facts), kills="1 kill")
+    assert verdict.startswith(beginning)
+    assert " in topic load" in verdict
 
 
 def test_rate_and_latencies_are_those_of_acknowledged_records() -> None:
