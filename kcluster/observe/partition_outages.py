@@ -41,9 +41,9 @@ class Condition(NamedTuple):
     """How many members of the ISR run."""
     down_brokers: int
     """How many brokers of the whole cluster are down."""
-    awaits_fencing: bool
-    """Whether the metadata still has a leader and a large enough ISR."""
     is_coordinator_down: bool
+    awaits_failover: bool
+    """Whether the running coordinator has not yet fenced a broker that is down."""
 
 
 class Span(NamedTuple):
@@ -79,10 +79,15 @@ class PartitionOutage(NamedTuple):
         return times_ms
 
     @property
+    def failover_ms(self) -> float:
+        """The time in which the partition has only waited for a failover."""
+        spans = (span for span in self.spans if span.condition.awaits_failover)
+        return sum(span.end_ns - span.begin_ns for span in spans) / 1e6
+
+    @property
     def awaits_failover(self) -> bool:
-        """Whether the partition has only waited for the running coordinator to fence a broker."""
-        conditions = (span.condition for span in self.spans)
-        return all(now.awaits_fencing and not now.is_coordinator_down for now in conditions)
+        """Whether the partition has waited for nothing but a failover so far."""
+        return all(span.condition.awaits_failover for span in self.spans)
 
     @property
     def is_ordinary_failover(self) -> bool:
@@ -131,8 +136,10 @@ class _Partition:
             state=state,
             live_replicas=live_replicas,
             down_brokers=len(down_ids - {COORDINATOR}),
-            awaits_fencing=self.leader != NO_LEADER and has_min_isr,
             is_coordinator_down=COORDINATOR in down_ids,
+            awaits_failover=self.leader != NO_LEADER
+            and has_min_isr
+            and COORDINATOR not in down_ids,
         )
 
 

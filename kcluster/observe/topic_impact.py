@@ -17,7 +17,7 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import duration_text, join_truncated, join_with_and, pluralize
 from kcluster.core import traces as t
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
-from kcluster.observe.event_traces import trace_of
+from kcluster.observe.event_traces import PowerLost, trace_of
 from kcluster.observe.partition_outages import OutageState, PartitionOutage
 from kcluster.observe.snapshot import MIN_ISR, ClusterSnapshot
 from kcluster.wire.bus.events import ClusterEvent
@@ -25,6 +25,10 @@ from kcluster.wire.bus.events import ClusterEvent
 LINES_MAX: Final = 6
 """How many lines name partitions. One more line counts the other partitions."""
 NAMES_MAX: Final = 3
+TOPICS_MAX: Final = 5
+"""A line with more than `NAMES_MAX` partitions names up to this many topics instead."""
+
+UNCLEAN: Final = "unclean.leader.election.enable"
 
 SIMILAR_MS: Final = 500
 """Outages share a line if they differ by less than this. A state that has lasted less than this is
@@ -35,6 +39,8 @@ PHRASES: Final[dict[OutageState, str]] = {
     "below_min_isr": "refused writes with acks=all",
     "dead_isr_member": "waited for a dead member of the ISR",
 }
+
+NOT_FENCED: Final = "the coordinator had not fenced the broker (broker.session.timeout.ms)"
 
 TopicSetting = Callable[[str, str], str]
 """Gets the names of a topic and a setting, and returns the value that is in effect."""
@@ -49,6 +55,9 @@ class ReportedOutage(msgspec.Struct, frozen=True, kw_only=True):
     """The beginning by the wall clock, in ms since 1970."""
     duration_ms: int
     ms_by_state: dict[OutageState, int]
+    failover_ms: int
+    """The part of the time until the running coordinator fenced a broker. No setting of a topic
+    prevents that part."""
     began_earlier: bool
     """Whether it had begun before the run. The times then count from the beginning of the run."""
     is_over: bool
@@ -77,6 +86,8 @@ class TopicImpact(msgspec.Struct, frozen=True, kw_only=True):
 
     outages: list[ReportedOutage] = []
     losses: list[ReportedLoss] = []
+    longest_failover_ms: int = 0
+    """The longest ordinary failover. These are not among the outages."""
     unknown: str = ""
     """Why the outages are not known; empty if they are."""
     limits: list[str] = []
@@ -101,7 +112,7 @@ def explain_outage(
     if live_replicas >= partition.min_isr:
         if any(condition.is_coordinator_down for condition in conditions):
             return "the coordinator was down, so no leader or ISR could change", ""
-        return "the coordinator had not fenced the broker (broker.session.timeout.ms)", ""
+        return NOT_FENCED, ""
 
     down_brokers = max(condition.down_brokers for condition in conditions)
     if down_brokers >= len(snapshot.brokers):
@@ -116,6 +127,13 @@ def explain_outage(
         reason = f"none of {replicas} replicas was running and in sync"
     if any(condition.is_coordinator_down for condition in conditions):
         return f"{reason}, and the coordinator was down", ""
+    if down_brokers > 1:
+        reason += f", with {down_brokers} brokers down"
+    if (
+        outage.is_over
+        and outage.duration_ms - outage.failover_ms < SIMILAR_MS <= outage.failover_ms
+    ):
+        return reason, ""  # A setting would have saved next to nothing.
     # A further replica helps only on a broker that was up, wherever the replicas are placed.
     failed = max(replicas - live_replicas, down_brokers)
     needed = int(setting_of(partition.topic, MIN_ISR)) + failed
@@ -129,42 +147,53 @@ def explain_outage(
 
 
 def find_losses(
-    events: Iterable[ClusterEvent], partitions: Iterable[TopicPartition], setting_of: TopicSetting
-) -> list[ReportedLoss]:
-    """Explain the possible losses of these partitions, as far as the events tell."""
+    events: Iterable[ClusterEvent],
+    snapshot: ClusterSnapshot,
+    since_ms: int,
+    setting_of: TopicSetting,
+) -> Iterator[ReportedLoss]:
+    """Yield the partitions that may have lost committed records since this wall clock time.
+    `events` are those since then, and `snapshot` is the state after them."""
     unclean: set[tuple[str, int]] = set()
     truncated: set[tuple[str, int]] = set()
-    has_lost_power = False
+    without_power: set[int] = set()
     for event in events:
-        has_lost_power |= event.event == "PowerLost"
         match trace_of(event):
+            case PowerLost():
+                without_power.add(event.broker)
             case t.Elected(topic=topic, partition=index, source="unclean"):
                 unclean.add((topic, index))
             case t.Warned(kind=t.WarningKind.COMMITTED_TRUNCATED) as warning:
                 truncated.add((warning.of_topic, warning.of_partition))
+    running = {broker.id for broker in snapshot.brokers if broker.state == "running"}
 
-    losses = []
-    for tp in partitions:
-        prevention = ""
+    for partition in snapshot.partitions:
+        topic, index = tp = partition.tp
+        is_announced = (snapshot.possible_losses or {}).get(topic, {}).get(index, -1) >= since_ms
+        # The coordinator announces a loss only when it elects the next leader.
+        in_sync = {*partition.isr, *partition.elr, *partition.last_known_elr}
+        is_pending = partition.leader not in running and bool(in_sync) and in_sync <= without_power
+        if not is_announced and not is_pending:
+            continue
+        reasons = []
+        settings = []
+        has_lost_power = any(replica.broker in without_power for replica in partition.replicas)
+        if has_lost_power and int(setting_of(topic, "flush.messages")) != 1:
+            reasons.append("the replicas that were in sync lost their power")
+            settings.append("flush.messages=1")
         if tp in unclean:
-            reason = "a replica that was not in sync became the leader"
-            if setting_of(tp.topic, "unclean.leader.election.enable").lower() == "true":
-                prevention = "unclean.leader.election.enable=false"
-        elif has_lost_power:
-            reason = "all replicas that were in sync lost their power"
-            if int(setting_of(tp.topic, "flush.messages")) != 1:
-                prevention = "flush.messages=1"
-        else:
-            reason = "no replica was known to have all of them"
-        loss = ReportedLoss(
-            topic=tp.topic,
-            partition=tp.partition,
+            reasons.append("the new leader was elected uncleanly")
+            if setting_of(topic, UNCLEAN).lower() == "true":
+                settings.append(f"{UNCLEAN}=false")
+        if has_lost_power and not reasons and tp not in truncated:
+            continue  # With flush.messages=1, a power loss takes no committed record (C2).
+        yield ReportedLoss(
+            topic=topic,
+            partition=index,
             is_certain=tp in truncated,
-            reason=reason,
-            prevention=prevention,
+            reason=", and ".join(reasons) or "no replica was known to have all of them",
+            prevention=" with ".join(settings),
         )
-        losses.append(loss)
-    return losses
 
 
 # --- lines --------------------------------------------------------------------------------
@@ -178,32 +207,38 @@ class _Finding(NamedTuple):
     """What has happened to them, after their names."""
     reason: str
     prevention: str
-
-    @property
-    def is_internal(self) -> bool:
-        return self.partitions[0].topic in INTERNAL_TOPICS
+    failover_ms: int = 0
 
     @property
     def text(self) -> str:
         text = f"{_names(self.partitions)} {self.effect}: {self.reason}"
-        return f"{text}; {self.prevention} would have prevented this" if self.prevention else text
+        if self.failover_ms < SIMILAR_MS or self.reason == NOT_FENCED:
+            return (
+                f"{text}; {self.prevention} would have prevented this" if self.prevention else text
+            )
+        failover = duration_text(self.failover_ms)
+        if self.prevention:
+            return f"{text}; {self.prevention} would have shortened this to {failover}"
+        return f"{text}; {failover} of it passed until the fencing (broker.session.timeout.ms)"
 
 
 def describe_impact(impact: TopicImpact, *, has_own_topic: bool) -> list[ImpactLine]:
     """Return the lines of the report, the worst first. Internal topics follow those of users.
     `has_own_topic` says that the run has written to a topic, which the report leaves out."""
     findings = [*_group_losses(impact.losses), *_group_outages(impact.outages)]
-    findings.sort(key=lambda finding: finding.is_internal)
+    findings.sort(key=lambda finding: _is_internal(finding.partitions[0].topic))
     lines = [ImpactLine(finding.text, is_warning=True) for finding in findings[:LINES_MAX]]
     if rest := {tp for finding in findings[LINES_MAX:] for tp in finding.partitions}:
-        text = f"-o json has further outages or losses, of {pluralize(len(rest), 'partition')}"
+        text = f"the lines for {pluralize(len(rest), 'partition')} are left out; JSON has all"
         lines.append(ImpactLine(text, is_warning=True))
     other = "other " if has_own_topic else ""
     if impact.unknown:
         text = f"it is unknown whether {other}topics had outages: {impact.unknown}"
         return [*lines, ImpactLine(text, is_warning=True)]
     if not findings:
-        notes = [f"no {other}topic had more than an ordinary failover"]
+        is_long = impact.longest_failover_ms >= SIMILAR_MS
+        time = f", of up to {duration_text(impact.longest_failover_ms)}" if is_long else ""
+        notes = [f"no {other}topic had more than an ordinary failover{time}"]
     else:
         notes = ["these times do not include the retries of clients"] if impact.outages else []
     if notes := [*notes, *impact.limits]:
@@ -214,7 +249,7 @@ def describe_impact(impact: TopicImpact, *, has_own_topic: bool) -> list[ImpactL
 def _group_losses(losses: Sequence[ReportedLoss]) -> Iterator[_Finding]:
     groups: dict[tuple[bool, bool, str, str], list[TopicPartition]] = {}
     for loss in sorted(losses, key=lambda loss: not loss.is_certain):
-        key = loss.is_certain, loss.topic in INTERNAL_TOPICS, loss.reason, loss.prevention
+        key = loss.is_certain, _is_internal(loss.topic), loss.reason, loss.prevention
         groups.setdefault(key, []).append(TopicPartition(loss.topic, loss.partition))
     for (is_certain, _, reason, prevention), partitions in groups.items():
         effect = "lost committed records" if is_certain else "may have lost committed records"
@@ -232,7 +267,7 @@ def _group_outages(outages: Sequence[ReportedOutage]) -> Iterator[_Finding]:
     newest: dict[object, tuple[ReportedOutage, _Finding]] = {}
     for worst, *others in repeats.values():
         kind = (
-            worst.topic in INTERNAL_TOPICS,
+            _is_internal(worst.topic),
             worst.is_over,
             worst.began_earlier,
             worst.reason,
@@ -242,7 +277,7 @@ def _group_outages(outages: Sequence[ReportedOutage]) -> Iterator[_Finding]:
         )
         if kind not in newest or newest[kind][0].duration_ms - worst.duration_ms >= SIMILAR_MS:
             effect = _describe_effect(worst, times=1 + len(others))
-            findings.append(_Finding([], effect, worst.reason, worst.prevention))
+            findings.append(_Finding([], effect, worst.reason, worst.prevention, worst.failover_ms))
             newest[kind] = worst, findings[-1]
         newest[kind][1].partitions.append(worst.tp)
     yield from findings
@@ -273,4 +308,15 @@ def _describe_effect(outage: ReportedOutage, times: int) -> str:
 
 def _names(partitions: Sequence[TopicPartition]) -> str:
     names = [str(tp) for tp in sorted(partitions)]
-    return join_truncated(names, NAMES_MAX) if len(names) > NAMES_MAX else join_with_and(names)
+    if len(names) <= NAMES_MAX:
+        return join_with_and(names)
+    topics = sorted({tp.topic for tp in partitions})
+    listed = (
+        join_with_and(topics) if len(topics) <= TOPICS_MAX else join_truncated(topics, TOPICS_MAX)
+    )
+    return f"{pluralize(len(names), 'partition')} of {listed}"
+
+
+def _is_internal(topic: str) -> bool:
+    """Whether the topic is Kafka's own, or was left by an earlier run of a tool."""
+    return topic in INTERNAL_TOPICS or topic.startswith("kcluster-")

@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from kcluster.basics import clock
-from kcluster.basics.partitions import TopicPartition
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.config import Settings
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
@@ -80,8 +79,8 @@ class ImpactWatch:
         def setting_of(topic: str, name: str) -> str:
             return defaults.topic_value(name, image.config_overrides(TOPIC_RESOURCE, topic))
 
-        lossy = [tp for tp in self._lossy_partitions(after.snapshot) if tp.topic not in own_topics]
-        losses = find_losses(events, lossy, setting_of)
+        all_losses = find_losses(events, after.snapshot, self._begin_ms, setting_of)
+        losses = [loss for loss in all_losses if loss.topic not in own_topics]
         tracker = PartitionOutageTracker(before.snapshot, events, after.snapshot, self._begin_ns)
         has_all_events = not events or events[-1].seq - self._last_seq == len(events)
         # The metadata of `before` proves nothing about the events since then. But without a running
@@ -90,11 +89,9 @@ class ImpactWatch:
         if not has_all_events or not is_consistent:
             return TopicImpact(losses=losses, unknown=MISSING_EVENTS), not has_all_events
 
-        outages = [
-            outage
-            for outage in tracker.outages(end_ns)
-            if outage.partition.topic not in own_topics and not outage.is_ordinary_failover
-        ]
+        others = [o for o in tracker.outages(end_ns) if o.partition.topic not in own_topics]
+        outages = [outage for outage in others if not outage.is_ordinary_failover]
+        failovers_ms = [outage.duration_ms for outage in others if outage.is_ordinary_failover]
         has_faults = bool(before.snapshot.faults) or any(e.event == "FaultSet" for e in events)
         reported = []
         for outage in outages:
@@ -103,7 +100,13 @@ class ImpactWatch:
             reported.append(self._report(outage, reason, "" if has_faults else prevention))
         limits = _describe_limits(events, own_topics, has_faults=has_faults)
         is_settled = not any(outage.awaits_failover and not outage.is_over for outage in outages)
-        return TopicImpact(outages=reported, losses=losses, limits=limits), is_settled
+        impact = TopicImpact(
+            outages=reported,
+            losses=losses,
+            longest_failover_ms=round(max(failovers_ms, default=0)),
+            limits=limits,
+        )
+        return impact, is_settled
 
     def _read_state(self, last_image: ClusterImage | None = None) -> _State:
         """`last_image` is used if no process has the metadata."""
@@ -112,14 +115,6 @@ class ImpactWatch:
         image = request_metadata_image(self._connections.bus_client, states) or last_image
         return _State(build_snapshot(description, image, reports={}), image, description.options)
 
-    def _lossy_partitions(self, snapshot: ClusterSnapshot) -> list[TopicPartition]:
-        return [
-            TopicPartition(topic, index)
-            for topic, times_ms in sorted((snapshot.possible_losses or {}).items())
-            for index, at_ms in sorted(times_ms.items())
-            if at_ms >= self._begin_ms
-        ]
-
     def _report(self, outage: PartitionOutage, reason: str, prevention: str) -> ReportedOutage:
         return ReportedOutage(
             topic=outage.partition.topic,
@@ -127,6 +122,7 @@ class ImpactWatch:
             began_ms=self._begin_ms + (outage.spans[0].begin_ns - self._begin_ns) // 10**6,
             duration_ms=round(outage.duration_ms),
             ms_by_state={state: round(ms) for state, ms in outage.ms_by_state.items()},
+            failover_ms=round(outage.failover_ms),
             began_earlier=outage.began_earlier,
             is_over=outage.is_over,
             reason=reason,

@@ -78,6 +78,7 @@ class KillCheck:
         self._task = LoadTask(LOAD, command, cluster_file.name, avoids_foreign_topic=True)
         self._step_timeout_ms = plan.step_timeout_ms(cluster_file)
         self._timeout_ms = recovery_timeout_ms(plan)
+        self._topic = LOAD.topic
         self._deadline_s = 0.0
         self._victims: set[int] = set()
         self._image: ClusterImage | None = None
@@ -117,16 +118,14 @@ class KillCheck:
         return result, report
 
     def _create_load(self) -> CheckedLoad:
-        chosen = choose_topic(self._task)
+        self._read_outlook()
+        chosen = choose_topic(self._task, waits_for_leaders=not self._outlook.unwritable)
+        self._topic = chosen.topic
         if chosen.warning:
             self._on_note(chosen.warning)
         self._on_note(f"the check writes and reads only its own topic, {chosen.topic}")
         plan = replace(LOAD, topic=chosen.topic)
         return CheckedLoad(plan, self._task.cluster, self._task.command)
-
-    @property
-    def _topic(self) -> str:
-        return self._load.plan.topic
 
     def _write_through_outage(self, result: KillResult) -> str:
         """Wait until the outage is over, as far as it will ever be. Return why the load has not

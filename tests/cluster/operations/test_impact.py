@@ -113,7 +113,7 @@ def test_an_ordinary_failover_and_the_own_topic_are_left_out(run, cause, fenced_
     run.decide(fenced_at, "orders", 2, [2, 3], cause)
     run.decide(fenced_at, "orders", 2, [2, 3], cause, index=1)
     run.decide(fenced_at, "load", -1, [], cause)
-    assert run.end() == [NOTHING]
+    assert run.end() == [NOTHING if cause == "died" else f"{NOTHING}, of up to 3.0 s"]
 
 
 def test_outages_count_from_the_kill_and_the_longest_comes_first(run) -> None:
@@ -128,13 +128,13 @@ def test_outages_count_from_the_kill_and_the_longest_comes_first(run) -> None:
     run.decide(7_000, "orders", 1, [1], source="elr")
     for index in (0, 1):
         run.decide(7_600, "payments", 2, [1, 2], index=index)
-    why = "2 replicas, and min.insync.replicas is 2; a replication factor of 3 would have prevented"
-    refused = f"then refused writes with acks=all for 3.6 s: {why} this"
+    why = "2 replicas, and min.insync.replicas is 2; a replication factor of 3 would have shortened"
+    refused = f"then refused writes with acks=all for 3.6 s: {why} this to 3.0 s"
     assert run.end() == [
         f"payments-0 waited for a dead member of the ISR for 3.0 s, {refused}",
         f"payments-1 had no leader for 3.0 s, {refused}",
         "orders-0 had no leader for 6.0 s: only 1 replica; a replication factor of 2 would have"
-        " prevented this",
+        " shortened this to 3.0 s",
         RETRIES,
     ]
 
@@ -204,6 +204,33 @@ def test_losses_come_first_and_a_certain_one_before_a_possible_one(run) -> None:
     ]
 
 
+def test_no_setting_is_suggested_that_would_save_next_to_nothing(run) -> None:
+    run.create("orders", [1])
+    run.begin()
+    run.journal.killed(1_000, 1)
+    run.decide(4_000, "orders", -1, [], "session expired")
+    run.journal.ready(4_100, 1)
+    run.decide(4_100, "orders", 1, [1], source="elr")
+    assert run.end()[0].endswith(
+        "only 1 replica; 3.0 s of it passed until the fencing (broker.session.timeout.ms)"
+    )
+
+
+@pytest.mark.parametrize(("flush_messages", "losses"), [("1", 0), ("1000", 1)])
+def test_a_power_loss_may_have_cost_records_before_the_broker_is_back(run, flush_messages, losses):
+    run.create("orders", [1], [1, 2])
+    run.image.replay(r.ConfigChanged(TOPIC_RESOURCE, "orders", "flush.messages", flush_messages))
+    run.begin()
+    run.journal.lost_power(1_000, 1)
+    run.journal._did(1_005, "chaos", "PowerLost", "lost power", 1)
+    processes = described(2, 3).processes
+    run.description = msgspec.structs.replace(run.description, processes=processes)
+    run.end()
+    assert [(loss.partition, loss.prevention) for loss in run.impact.losses] == [
+        (0, "flush.messages=1")
+    ] * losses
+
+
 @pytest.mark.parametrize("missing", ["in the journal", "before the journal", "the supervisor"])
 def test_the_result_is_unknown_without_all_events(run, missing) -> None:
     run.create("orders", [1, 2, 3])
@@ -235,8 +262,8 @@ def test_a_thousand_different_outages_make_a_short_report(run) -> None:
         lose_only_replica(run, "wide", 1_000, 2_000 + 20 * index, index)
     lines = run.end(30_000)
     assert len(run.impact.outages) == 1_000
-    assert lines[0].startswith("wide-975, wide-976, wide-977 and 22 more had no leader for 21.0 s")
+    assert lines[0].startswith("25 partitions of wide had no leader for 21.0 s")
     assert lines[LINES_MAX:] == [
-        "-o json has further outages or losses, of 850 partitions",
+        "the lines for 850 partitions are left out; JSON has all",
         RETRIES,
     ]

@@ -26,8 +26,9 @@ def cluster(live_home: object) -> Iterator[Cluster]:
         yield started
 
 
-def chosen_topic(cluster: Cluster) -> str:
-    return choose_topic(LoadTask(LoadPlan(), "", cluster.name, avoids_foreign_topic=True)).topic
+def chosen_topic(cluster: Cluster, **options: bool) -> str:
+    task = LoadTask(LoadPlan(), "", cluster.name, avoids_foreign_topic=True)
+    return choose_topic(task, **options).topic
 
 
 @pytest.mark.parametrize(
@@ -69,11 +70,12 @@ def test_the_other_topic_may_be_a_users_too(cluster: Cluster) -> None:
     assert chosen_topic(cluster) == "kcluster-load2"
 
 
-def test_a_partition_without_a_leader_counts_as_ours(cluster: Cluster) -> None:
+def test_a_partition_counts_as_ours_only_if_its_leader_is_not_awaited(cluster: Cluster) -> None:
     cluster.topic("load", num_partitions=1, replication_factor=1).send(FOREIGN)
     [partition] = cluster.status().partitions
-    cluster.kill(partition.leader)
-    assert chosen_topic(cluster) == "load"
+    cluster.kill(partition.leader, restart_after=3)
+    assert chosen_topic(cluster, waits_for_leaders=False) == "load"
+    assert chosen_topic(cluster) == "kcluster-load"
 
 
 def test_the_command_keeps_its_topic_and_warns_only_of_foreign_records(cluster: Cluster) -> None:
@@ -82,5 +84,5 @@ def test_the_command_keeps_its_topic_and_warns_only_of_foreign_records(cluster: 
         assert kcluster(*words).stderr == ""
     cluster.topic("load").send(FOREIGN)
     result = kcluster(*words)
-    assert result.stderr.startswith("warning: topic load has records that no load has written")
+    assert result.stderr.startswith("warning: topic load has records of another program")
     assert (result.returncode, "bytes to load," in result.stdout) == (0, True)

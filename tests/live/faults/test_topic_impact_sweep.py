@@ -353,8 +353,10 @@ def test_the_lines_say_what_the_json_says(sweep: Sweep) -> None:
             expected_s = {state: ms / 1000 for state, ms in outage["ms_by_state"].items()}
             # Partitions share a line if their times differ by less than half a second.
             assert times_s == pytest.approx(expected_s, abs=0.55), line
-            advice = f"{outage['prevention']} would have prevented this"
-            assert explanation == f"{outage['reason']}; {advice}"
+            advice = f"{outage['reason']}; {outage['prevention']} would have shortened this to "
+            assert explanation.startswith(advice)
+            failover_s = float(explanation.removeprefix(advice).removesuffix(" s"))
+            assert failover_s == pytest.approx(outage["failover_ms"] / 1000, abs=0.1)
     assert outages == {}, lines
 
 
@@ -372,8 +374,8 @@ def test_a_thousand_partitions_get_a_short_report_at_once(sweep: Sweep) -> None:
     lines, impact, waited_s = kill_with_text(sweep, KILLS["plain"])
     assert partitions_in(impact["outages"]) == set(sweep.replicas)
     assert len(impact["outages"]) == 1_000
-    assert len(lines) <= 8 and max(map(len, lines)) < 200, lines
+    assert len(lines) <= 8 and max(map(len, lines)) < 250, lines
     named = sum(len(re.findall(r"t\d-\d-\d+", line)) for line in lines)
-    counted = re.findall(r"([\d,]+) (?:more|partition)", "\n".join(lines))
+    counted = re.findall(r"([\d,]+) partition", "\n".join(lines))
     assert named + sum(int(count.replace(",", "")) for count in counted) == 1_000, lines
     assert waited_s < 5

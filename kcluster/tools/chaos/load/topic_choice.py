@@ -36,32 +36,35 @@ FETCHES_MAX: Final = 20
 """How many fetches look for a record at one end of a log, where there may be only markers."""
 
 
-def choose_topic(task: LoadTask) -> TopicChosen:
-    """Return the topic to which a load writes. Raises UsageError if no topic can be used."""
+def choose_topic(task: LoadTask, *, waits_for_leaders: bool = True) -> TopicChosen:
+    """Return the topic to which a load writes. Raises UsageError if no topic can be used. Without
+    `waits_for_leaders`, a partition that has no leader now is not examined."""
     plan = task.plan
     if plan.topic != DEFAULT_TOPIC:
         return TopicChosen(plan.topic)  # The user has chosen this topic.
     cluster = task.cluster if task.bootstrap is None else None
     last_verdict.discard_report(cluster)  # The run may fail from here on.
-    foreign = f"topic {plan.topic} has records that no load has written"
+    foreign = f"topic {plan.topic} has records of another program"
     with connect_admin(task.target or ConnectionTarget(task.bootstrap, cluster)) as admin:
-        if not _has_foreign_records(admin, plan):
+        if not _has_foreign_records(admin, plan, waits_for_leaders):
             return TopicChosen(plan.topic)
         if not task.avoids_foreign_topic:
             advice = f"to keep them apart, use --topic {OTHER_TOPICS[0]}"
             return TopicChosen(plan.topic, f"{foreign}, and this load adds its own; {advice}")
         for name in OTHER_TOPICS:
-            if not _has_foreign_records(admin, replace(plan, topic=name)):
+            if not _has_foreign_records(admin, replace(plan, topic=name), waits_for_leaders):
                 return TopicChosen(name, f"{foreign}, so topic {name} takes its place")
     why = f"{foreign}, and so have {OTHER_TOPICS[0]} to {OTHER_TOPICS[-1]}"
     raise UsageError("there is no topic for the load", why, "kcluster load --topic NAME")
 
 
-def _has_foreign_records(admin: Admin, plan: LoadPlan) -> bool:
+def _has_foreign_records(admin: Admin, plan: LoadPlan, waits_for_leaders: bool) -> bool:
     """Whether a partition of the plan's topic begins or ends with a record that no load has
     written. The topic is created if it does not exist. Raises UsageError if that fails."""
     topic = LoadTopic(plan.topic)
-    topic.create_if_missing(admin, plan)
+    partitions = topic.create_if_missing(admin, plan)
+    if waits_for_leaders:
+        topic.end_offsets_when_ready(admin, partitions)
     states = topic.partition_states(admin)
     bounds = topic.offset_bounds(admin, states)
     for state in states:
