@@ -16,6 +16,7 @@ from kcluster.sim.clients.admin import create_topic
 from kcluster.sim.clients.sim_client import SimClient, SimRequest
 from kcluster.sim.clients.transactional_producer import response_error_codes
 from kcluster.sim.cluster import SimCluster
+from kcluster.sim.network import MessageLoss
 from kcluster.sim.state_machines import make_broker, make_controller
 from kcluster.wire.messages.api_versions import ApiVersionsRequest
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
@@ -85,6 +86,7 @@ class Producer:
         self.partition = id
         self.id = str(id)
         self.version = version
+        self.aborts_after_refusal = True
         self.current = ProducerIdAndEpoch(-1, -1)
         self._initialize()
 
@@ -104,8 +106,9 @@ class Producer:
         try:
             self._ask(self._leader, request, 9 if self.version == 1 else 12)
         except Refused:
-            self.end(commits=False)
-            self._initialize()
+            if self.aborts_after_refusal:
+                self.end(commits=False)
+                self._initialize()
             raise
         self.sequence += 1
 
@@ -207,6 +210,58 @@ def test_each_client_gets_an_error_that_it_recovers_from(software, version, erro
     with pytest.raises(Refused) as refusal:
         producer.write("more")
     assert refusal.value.args == ({error},)
+
+
+def open_at_a_power_loss(version):
+    """Return a producer whose transaction was open at a power loss that took no record."""
+    brokers = Brokers(version, replicas=[2])
+    producer = Producer(brokers, version, 0)
+    producer.aborts_after_refusal = False
+    producer.write("open")
+    brokers.restart([2], brokers.sim.stop)
+    brokers.restart([2], brokers.sim.lose_power)
+    return brokers, producer
+
+
+@pytest.mark.parametrize("version", [1, 2])
+@pytest.mark.parametrize("moves_coordinator", [False, True])
+def test_a_transaction_with_a_refused_write_can_only_be_aborted(version, moves_coordinator):
+    brokers, producer = open_at_a_power_loss(version)
+    with pytest.raises(Refused):
+        producer.write("more")
+    if moves_coordinator:
+        brokers.restart([producer._coordinator()], brokers.sim.kill)
+    for _ in range(2):
+        with pytest.raises(Refused) as refusal:
+            producer.end(commits=True)
+        assert refusal.value.args == ({ErrorCode.TRANSACTION_ABORTABLE},)
+    producer.end(commits=False)
+    producer.write("next")
+    producer.end(commits=True)
+    brokers.sim.run(500)
+    assert brokers.committed_values(0) == ["next"]
+
+
+def test_an_old_version_of_the_commit_gets_an_error_that_it_knows():
+    brokers, producer = open_at_a_power_loss(1)
+    with pytest.raises(Refused):
+        producer.write("more")
+    request = replace(end(producer.current, commits=True), transactional_id=producer.id)
+    response = brokers.send(producer._coordinator(), request, 3)
+    assert response.error_code == ErrorCode.INVALID_TXN_STATE
+
+
+@pytest.mark.parametrize("version", [1, 2])
+def test_a_transaction_without_a_refused_write_commits_and_so_does_the_next(version):
+    brokers, producer = open_at_a_power_loss(version)
+    # The first write of the next transaction reaches the leader before the marker does.
+    late_markers = MessageLoss(("KafkaRequest",), None, 2, late_us=(200_000, 200_000))
+    brokers.sim.network.losses.append(late_markers)
+    producer.end(commits=True)
+    producer.write("next")
+    producer.end(commits=True)
+    brokers.sim.run(500)
+    assert brokers.committed_values(0) == ["open", "next"]
 
 
 @pytest.mark.parametrize("version", [1, 2])

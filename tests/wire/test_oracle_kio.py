@@ -18,9 +18,9 @@ from typing import Any
 import pytest
 from kio.serial import entity_reader, entity_writer
 
-from kcluster.wire.codec.fields import Struct, fields_of
+from kcluster.wire.codec.fields import Struct
 from kcluster.wire.codec.message import Message, decode, encode
-from tests.support.wire.samples import ALL_CLASSES, sample, versions_of
+from tests.support.wire.samples import ALL_CLASSES, kafka_fields, sample, versions_of
 
 MESSAGES_EACH = 5
 
@@ -53,7 +53,7 @@ def plain(value: Any) -> Any:
 
 def same(ours: Any, theirs: Any, version: int, where: str) -> None:
     if isinstance(ours, Struct):
-        present = [field for field in fields_of(type(ours)) if version in field.versions]
+        present = kafka_fields(type(ours), version)
         names = [field.name for field in dataclasses.fields(theirs)]
         assert len(present) == len(names), where
         for field, name in zip(present, names, strict=True):

@@ -10,7 +10,8 @@ Without the guard, the same could happen when the marker arrives before the resp
 
 A transaction that was open at an unclean election of the partition takes no more batches (TXN-15).
 The log may have lost its abort marker, and the producer's next commit would then commit the aborted
-records too. The refusal makes the producer abort, which ends the old transaction as well.
+records too. The refusal makes the producer abort, which ends the old transaction as well. Some
+clients would commit all the same, so the transaction coordinator learns of the refusal first.
 
 Sources: KIP-890, Kafka's AddPartitionsToTxnManager and VerificationGuard.
 """
@@ -107,26 +108,66 @@ class TransactionVerifier(msgspec.Struct, eq=False):
             for tp in partitions
         }
 
-        def on_response(later_turn: Turn, response: AddPartitionsToTxnResponse | None) -> None:
-            results = _partition_errors(response)
-            errors: dict[TopicPartition, ErrorCode] = {}
-            for tp, guard in guards.items():
-                error = results.get(tp, ErrorCode.COORDINATOR_NOT_AVAILABLE)
-                if error := self._resolve_guard(tp, producer.id, guard, error):
-                    errors[tp] = error
-            done(later_turn, errors)
-
         transaction = AddPartitionsToTxnTransaction(
             transactional_id=id,
             producer_id=producer.id,
             producer_epoch=producer.epoch,
             verify_only=not adds,
-            topics=[
-                AddPartitionsToTxnTopic(name=topic, partitions=indexes)
-                for topic, indexes in partitions_by_topic(guards).items()
-            ],
         )
-        request = AddPartitionsToTxnRequest(transactions=[transaction])
+
+        def on_results(later_turn: Turn, results: dict[TopicPartition, ErrorCode]) -> None:
+            errors: dict[TopicPartition, ErrorCode] = {}
+            for tp, guard in guards.items():
+                if error := self._resolve_guard(tp, producer.id, guard, results[tp]):
+                    errors[tp] = error
+            if LOST_MARKER in errors.values():
+                self._forbid_commit(later_turn, coordinator, transaction, errors, done)
+            else:
+                done(later_turn, errors)
+
+        self._ask(turn, coordinator, transaction, guards, on_results)
+
+    def _forbid_commit(
+        self,
+        turn: Turn,
+        coordinator: int,
+        transaction: AddPartitionsToTxnTransaction,
+        errors: dict[TopicPartition, ErrorCode],
+        done: OnVerified,
+    ) -> None:
+        """Have the coordinator store that the transaction must abort, and only then report the
+        refusals among `errors`. If that fails, the client gets the error of this request.
+
+        The first request cannot do this. Until its response, the records that are open in the log
+        may be those of the previous transaction, whose marker is still under way."""
+
+        def on_results(later_turn: Turn, results: dict[TopicPartition, ErrorCode]) -> None:
+            done(later_turn, errors | {tp: error for tp, error in results.items() if error})
+
+        refused = [tp for tp, error in errors.items() if error == LOST_MARKER]
+        forbidding = msgspec.structs.replace(transaction, verify_only=True, must_abort=True)
+        self._ask(turn, coordinator, forbidding, refused, on_results)
+
+    def _ask(
+        self,
+        turn: Turn,
+        coordinator: int,
+        transaction: AddPartitionsToTxnTransaction,
+        partitions: Collection[TopicPartition],
+        on_results: Callable[[Turn, dict[TopicPartition, ErrorCode]], None],
+    ) -> None:
+        """Send a request about these partitions. `on_results` gets an error code for each."""
+
+        def on_response(later_turn: Turn, response: AddPartitionsToTxnResponse | None) -> None:
+            unknown = dict.fromkeys(partitions, ErrorCode.COORDINATOR_NOT_AVAILABLE)
+            on_results(later_turn, unknown | _partition_errors(response))
+
+        topics = [
+            AddPartitionsToTxnTopic(name=topic, partitions=indexes)
+            for topic, indexes in partitions_by_topic(partitions).items()
+        ]
+        transactions = [msgspec.structs.replace(transaction, topics=topics)]
+        request = AddPartitionsToTxnRequest(transactions=transactions)
         self._bus_requests.send(turn, coordinator, request, on_response)
 
     def _coordinator_of(self, id: str) -> int:

@@ -24,6 +24,10 @@ from kcluster.basics.partitions import TopicId
 HIGHEST: Final = 32767
 """The upper end of a range such as `3+`."""
 
+OWN_TAG: Final = 100
+"""The tag of a field that Kafka does not have. Kafka numbers its tags from 0, and skips those that
+it does not know (KIP-482)."""
+
 
 class VersionRange(NamedTuple):
     """The versions from `low` to `high`, both inclusive. Empty if `high` is less than `low`."""

@@ -16,7 +16,7 @@ from typing import Annotated
 
 from kcluster.wire.apis import ApiMessage
 from kcluster.wire.codec.fields import Struct
-from kcluster.wire.codec.types import Bool, Int16, Int32, Int64, String, versions
+from kcluster.wire.codec.types import OWN_TAG, Bool, Int16, Int32, Int64, String, versions
 
 
 class AddPartitionsToTxnTopic(Struct):
@@ -30,6 +30,8 @@ class AddPartitionsToTxnTransaction(Struct):
     producer_epoch: Annotated[Int16, versions("4+")] = 0
     verify_only: Annotated[Bool, versions("4+")] = False
     topics: Annotated[list[AddPartitionsToTxnTopic], versions("4+")] = []
+    must_abort: Annotated[Bool, versions("4+", tag=OWN_TAG, tagged="4+")] = False
+    """With `verify_only`: the transaction may no longer commit if it has these partitions."""
 
 
 class AddPartitionsToTxnRequest(ApiMessage):

@@ -17,7 +17,7 @@ from typing import Annotated, ClassVar, Final
 from kcluster.errors import CorruptLogError, RemoteProtocolError
 from kcluster.wire.codec.fields import Message, Struct, valid_versions
 from kcluster.wire.codec.message import decode, encode
-from kcluster.wire.codec.types import Int8, Int16, Int32, Int64, String, versions
+from kcluster.wire.codec.types import OWN_TAG, Bool, Int8, Int16, Int32, Int64, String, versions
 
 _PREFIX: Final = struct.Struct(">h")
 KEY_VERSION: Final = 0
@@ -52,6 +52,8 @@ class TransactionLogValue(Message):
     transaction_last_update_timestamp_ms: Annotated[Int64, versions("0+")] = 0
     transaction_start_timestamp_ms: Annotated[Int64, versions("0+")] = 0
     client_transaction_version: Annotated[Int16, versions("1+", tag=2, tagged="1+")] = 0
+    must_abort: Annotated[Bool, versions("1+", tag=OWN_TAG, tagged="1+")] = False
+    """Whether the transaction may not commit, because TXN-15 has refused one of its writes."""
 
 
 def encode_key(transactional_id: str) -> bytes:

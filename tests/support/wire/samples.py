@@ -9,8 +9,8 @@ from random import Random
 from typing import Any, TypeVar
 
 import kcluster.wire.messages
-from kcluster.wire.codec.fields import Message, Struct, fields_of, valid_versions
-from kcluster.wire.codec.types import WireType
+from kcluster.wire.codec.fields import Message, MessageField, Struct, fields_of, valid_versions
+from kcluster.wire.codec.types import OWN_TAG, WireType
 
 _MODULES = [
     importlib.import_module(f"kcluster.wire.messages.{info.name}")
@@ -38,12 +38,15 @@ def classes_and_versions() -> Iterator[tuple[type[Message], int]]:
             yield cls, version
 
 
+def kafka_fields(cls: type[Struct], version: int) -> list[MessageField]:
+    """The fields that this version has in Kafka, which leaves out kcluster's own."""
+    return [field for field in fields_of(cls) if version in field.versions and field.tag != OWN_TAG]
+
+
 def sample(cls: type[S], version: int, random: Random) -> S:
-    """A struct with any values in the fields of this version, and defaults in the others."""
+    """A struct with any values in Kafka's fields of this version, and defaults in the others."""
     values: dict[str, Any] = {}
-    for field in fields_of(cls):
-        if version not in field.versions:
-            continue
+    for field in kafka_fields(cls, version):
         if version in field.nullable and random.random() < 0.2:
             values[field.name] = None
         elif field.is_tagged(version) and random.random() < 0.3:

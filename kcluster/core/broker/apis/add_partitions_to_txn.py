@@ -7,7 +7,7 @@ producer gets INVALID_PRODUCER_EPOCH in place of PRODUCER_FENCED.
 Brokers send versions 4 and 5, with any number of transactions. Brokers also use these versions to
 ask, with `verify_only`, whether partitions are in a transaction. Partitions that are not in it get
 TRANSACTION_ABORTABLE, in version 4 INVALID_TXN_STATE (KIP-890; see
-`core/broker/transaction_verification.py`).
+`core/broker/transaction_verification.py`). `must_abort` is kcluster's own tagged field (TXN-15).
 """
 
 from __future__ import annotations
@@ -113,7 +113,10 @@ def _add_or_verify(
         nonlocal added
         if transaction.verify_only:
             added = shard.partitions_of(id, producer)
-            pending_request.respond_or_retry(later_turn, ErrorCode.NONE)
+            if transaction.must_abort and not added.isdisjoint(partitions):
+                shard.forbid_commit(later_turn, id, pending_request.respond_or_retry)
+            else:
+                pending_request.respond_or_retry(later_turn, ErrorCode.NONE)
         else:
             version = 0 if is_from_client else EPOCH_FOR_EACH
             shard.add_partitions(

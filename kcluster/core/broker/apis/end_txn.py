@@ -4,6 +4,9 @@ Versions 0-5. The response is sent when the decision is committed. The markers i
 follow, so consumers see the records a little later. Up to version 1, a fenced producer gets
 INVALID_PRODUCER_EPOCH in place of PRODUCER_FENCED. From version 5 on, the response has the producer
 id and epoch for the next transaction (KIP-890).
+
+The commit of a transaction with a refused write (TXN-15) gets TRANSACTION_ABORTABLE, and before
+version 4 INVALID_TXN_STATE. The transaction stays open until it is aborted.
 """
 
 from __future__ import annotations
@@ -23,6 +26,9 @@ if TYPE_CHECKING:
 
 FENCED_VERSION = 2
 """The first version with PRODUCER_FENCED."""
+
+ABORTABLE_VERSION = 4
+"""The first version with TRANSACTION_ABORTABLE."""
 
 RAISING_VERSION = 5
 """The first version that raises the producer epoch."""
@@ -44,6 +50,8 @@ def handle(
         end(later_turn, id, producer, pending_request.respond_or_retry, commits=request.committed)
 
     def respond(later_turn: Turn, error: ErrorCode, successor: ProducerIdAndEpoch | None) -> None:
+        if error == ErrorCode.TRANSACTION_ABORTABLE and call.header.api_version < ABORTABLE_VERSION:
+            error = ErrorCode.INVALID_TXN_STATE
         response = EndTxnResponse(error_code=error)
         if successor is not None and not error:
             response.producer_id, response.producer_epoch = successor

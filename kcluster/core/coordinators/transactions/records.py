@@ -36,6 +36,7 @@ def state_record(id: str, transaction: TransactionMetadata) -> Record:
         transaction_last_update_timestamp_ms=transaction.updated_ms,
         transaction_start_timestamp_ms=transaction.started_ms,
         client_transaction_version=transaction.version,
+        must_abort=transaction.must_abort,
     )
     return Record(encode_value(value), encode_key(id), timestamp=transaction.updated_ms)
 
@@ -64,4 +65,5 @@ def decode_transaction(value_bytes: bytes) -> TransactionMetadata:
         previous_producer_id=value.previous_producer_id,
         next_producer_id=value.next_producer_id,
         version=value.client_transaction_version,
+        must_abort=value.must_abort,
     )

@@ -303,6 +303,12 @@ class TransactionShard(Shard):
             raise ApiError(ErrorCode.CONCURRENT_TRANSACTIONS)
         return current.partitions
 
+    def forbid_commit(self, turn: Turn, id: str, done: OnAppended) -> None:
+        """Store that the ongoing transaction of an id can only be aborted (TXN-15). `done` is
+        called when that is committed. Call `partitions_of` first. Raises ApiError."""
+        new = transaction.forbid_commit(self.entries[id].transaction, turn.wall_ms)
+        self._store_state(turn, id, new, done)
+
     def end_transaction(
         self, turn: Turn, id: str, producer: ProducerIdAndEpoch, done: OnAppended, *, commits: bool
     ) -> None:

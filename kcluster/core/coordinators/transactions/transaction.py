@@ -138,6 +138,9 @@ class TransactionMetadata(msgspec.Struct, frozen=True, gc=False):
     """The producer id after this transaction. -1 if it stays the same."""
     version: int = 0
     """The version of the protocol in which the last request came. 0 stands for 1, as in Kafka."""
+    must_abort: bool = False
+    """Whether a partition has refused a write of this transaction (TXN-15). Not all clients refuse
+    the commit themselves then."""
 
     @property
     def previous_producer(self) -> ProducerIdAndEpoch | None:
@@ -170,6 +173,10 @@ def next_state(event: TransactionEvent, transaction: TransactionMetadata) -> Sta
     outcome = TABLE[event][transaction.state]
     if isinstance(outcome, ErrorCode):
         raise ApiError(outcome)
+    if outcome is State.PREPARE_COMMIT and transaction.must_abort:
+        # The producer ends the transaction itself. If it were fenced, its abort would be fatal.
+        # After an abort by the coordinator, its next write would begin half a transaction.
+        raise ApiError(ErrorCode.TRANSACTION_ABORTABLE)
     return outcome
 
 
@@ -253,6 +260,14 @@ def add_partitions(
     )
 
 
+def forbid_commit(old: TransactionMetadata, wall_ms: int) -> TransactionMetadata | None:
+    """Return the state of an ongoing transaction that can only be aborted."""
+    assert old.state is State.ONGOING
+    if old.must_abort:
+        return None
+    return msgspec.structs.replace(old, must_abort=True, updated_ms=wall_ms)
+
+
 def end_transaction(
     old: TransactionMetadata | None,
     producer: ProducerIdAndEpoch,
@@ -309,7 +324,7 @@ def end_transaction_v2(
 
 def complete_transaction(old: TransactionMetadata, wall_ms: int) -> TransactionMetadata | None:
     """Return the state of a transaction after all its partitions have got their markers."""
-    changes: dict[str, object] = {"partitions": frozenset()}
+    changes: dict[str, object] = {"partitions": frozenset(), "must_abort": False}
     if old.next_producer_id >= 0:
         changes.update(
             producer=old.next_producer, previous_producer_id=old.producer.id, next_producer_id=-1
