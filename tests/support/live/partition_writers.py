@@ -20,8 +20,16 @@ from tests.support.waiting import wait_until
 ROUND_S = 0.1
 """The shortest time between two writes to a partition."""
 
-# A write may wait at a running leader for as long as the outage lasts.
-SETTINGS = {**BACK_OFFS, **IMPATIENT, "socket.timeout.ms": 60_000, "acks": "all", "linger.ms": 0}
+SETTINGS = {
+    **BACK_OFFS,
+    **IMPATIENT,
+    "acks": "all",
+    "linger.ms": 0,
+    # A write may wait at a running leader for as long as the outage lasts.
+    "socket.timeout.ms": 60_000,
+    # A producer that has lost all its connections can need a second to find a running broker.
+    "enable.sparse.connections": False,
+}
 
 
 class _Writer:
