@@ -34,6 +34,16 @@ class Call(NamedTuple):
         return True
 
 
+def _may_hide_signature(method: Callable[..., object]) -> bool:
+    """Whether the method takes `*args` or `**kwargs`, and so may refuse a call that fits."""
+    # A mock with `autospec` declares the signature of the original, but its code takes any call.
+    code = getattr(method, "__code__", None)
+    if inspect.iscode(code) and code.co_flags & (inspect.CO_VARARGS | inspect.CO_VARKEYWORDS):
+        return True
+    parameters = inspect.signature(method, follow_wrapped=False).parameters.values()
+    return any(each.kind in (each.VAR_POSITIONAL, each.VAR_KEYWORD) for each in parameters)
+
+
 class OverridableMethod:
     """A method of a client, with the calls that it may accept. The preferred call comes first."""
 
@@ -93,6 +103,8 @@ class OverridableMethod:
         is_refused = WRONG_CALL.search(str(error)) and not self.has_reached_client
         if not is_refused or len(self._calls) == 1:
             raise error
+        if not _may_hide_signature(getattr(self._client, self._name)):
+            raise error  # The call fits the signature, so the override itself has failed.
         del self._calls[0]
 
 

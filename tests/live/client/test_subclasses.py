@@ -202,3 +202,43 @@ def test_the_error_of_a_flush_is_raised_after_the_records_are_delivered(
     assert flush.call_count == 1
     with Consumer(topics=topic, **way.where) as consumer:
         assert [record.value for record in consumer.read_to_end()] == [b"book"]
+
+
+def write_report(report: str) -> None:
+    """The overrides below forget the argument, so their error looks like a refused call."""
+
+
+@pytest.mark.parametrize("caller", overrides.FLUSH_CALLERS)
+def test_a_flush_with_a_plain_signature_runs_once_if_it_makes_a_wrong_call(
+    way: Way, caller: overrides.Method
+) -> None:
+    runs = []
+
+    def flush(timeout=30):
+        runs.append(timeout)
+        write_report()
+
+    topic = way.topic(partitions=1)
+    create = partial(overrides.as_subclass, name="flush", shape=lambda _: flush, **way.where)
+    with pytest.raises(TypeError, match="report"):
+        overrides.run(caller, create, topic)
+    assert len(runs) == 1
+    with Consumer(topics=topic, **way.where) as consumer:
+        assert [record.value for record in consumer.read_to_end()] == [b"book"]
+
+
+@pytest.mark.parametrize("caller", overrides.POLL_CALLERS)
+def test_a_poll_with_a_plain_signature_runs_once_if_it_makes_a_wrong_call(
+    way: Way, caller: overrides.Method
+) -> None:
+    runs = []
+
+    def poll(timeout_ms=0, limit=None, *, stops_at_end=False):
+        runs.append(timeout_ms)
+        write_report()
+
+    options = {"topics": way.topic(partitions=1), **way.where}
+    create = partial(overrides.as_subclass, name="poll", shape=lambda _: poll, **options)
+    with pytest.raises(TypeError, match="report"):
+        overrides.run(caller, create)
+    assert len(runs) == 1
