@@ -316,9 +316,11 @@ class ProduceSession:
         """Return a phrase that says how many records were acknowledged before an error."""
         if self.settings.transactional_id is not None:
             return f"transaction {self.settings.transactional_id} was aborted"
-        if self._acknowledged < self._sent:
-            return f"{self._acknowledged:,} of {pluralize(self._sent, 'record')} were acknowledged"
         verb = "was" if self._acknowledged == 1 else "were"
+        if self._acknowledged < self._sent:
+            if self._sent == 1:
+                return "the record was not acknowledged"
+            return f"{self._acknowledged:,} of {self._sent:,} records {verb} acknowledged"
         return f"{pluralize(self._acknowledged, 'record')} before it {verb} written"
 
     def _print_result(self) -> None:

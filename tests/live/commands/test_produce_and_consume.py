@@ -118,6 +118,19 @@ def test_produce_says_when_it_has_created_its_topic(cluster: LiveCluster, topic:
     assert [text.count("did not exist, and was created") for text in error_texts] == [1, 0]
 
 
+@pytest.mark.parametrize(
+    ("before", "progress"),
+    [(b"", "the record was not acknowledged"), (b"x\n", "1 of 2 records was acknowledged")],
+    ids=["alone", "second"],
+)
+def test_an_error_counts_a_single_record_in_the_singular(
+    topic: str, before: bytes, progress: str
+) -> None:
+    code, stderr = produce(topic, before + b"y" * 1_100_000)
+    assert code == 1
+    assert progress in stderr
+
+
 def test_a_wrong_line_ends_the_command_after_what_stands_before_it(
     cluster: LiveCluster, topic: str
 ) -> None:
