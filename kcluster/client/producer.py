@@ -46,7 +46,12 @@ from kcluster.client.runners.runner import CALLBACKS, CallTimeout, Waiting
 from kcluster.client.transactions import Transaction, init_transactions, send_offsets
 from kcluster.client_core.argument_types import Headers, KeyOrValue, PartitionLike, TopicLike
 from kcluster.client_core.producer import DeliveredBatch, Delivery, FailedBatch
-from kcluster.client_core.producer_partitions import ProducerRecord, topic_error_message
+from kcluster.client_core.producer_partitions import (
+    ProducerRecord,
+    topic_error_message,
+    topic_timeout_error,
+)
+from kcluster.client_core.topic_view import TopicView
 from kcluster.errors import ApiError, ArgumentError
 
 if TYPE_CHECKING:
@@ -94,18 +99,47 @@ class Producer(ProducerMethods):
         does, this lets the brokers create a missing topic.
 
         Raises ApiError if the topic is refused, or is not known after `timeout_ms`."""
-        return self._run(self._wait_for_partitions(topic, timeout_ms))
+        view = self._run(self._wait_for_partitions(topic, 1, timeout_ms))
+        with self._lock:
+            leaders = view.leaders
+            if not leaders:
+                raise ApiError(view.error, topic_error_message(topic, view.error))
+            led = [index for index, leader in leaders.items() if leader.broker_id != NO_LEADER]
+            return sorted(led or leaders)
 
-    def _wait_for_partitions(self, topic: str, timeout_ms: int) -> Waiting[list[int]]:
+    @defers_interrupts
+    def _await_partition_count(self, topic: str, count: int, timeout_ms: int) -> int:
+        """Wait until at least `count` partitions of a topic are known, and return their number. As
+        `send` does, this lets the brokers create a missing topic.
+
+        The number is lower if the topic is refused or stays missing; records for it then fail.
+        Raises ApiError after `timeout_ms`."""
+        view = self._run(self._wait_for_partitions(topic, count, timeout_ms))
+        with self._lock:
+            is_unusable = self._core.exchange.is_topic_unusable(view, self._now_ms())
+            if len(view.leaders) < count and not is_unusable:
+                raise ApiError(*topic_timeout_error(topic, view.error))
+            return len(view.leaders)
+
+    def _wait_for_partitions(self, topic: str, count: int, timeout_ms: int) -> Waiting[TopicView]:
+        """Wait until the topic has `count` partitions or is unusable, or the time is over."""
         call_timeout = CallTimeout(timeout_ms)
         exchange = self._core.exchange
-        while not (view := exchange.track_topic(topic, self._now_ms())).leaders:
-            if exchange.is_topic_unusable(view, self._now_ms()) or call_timeout.is_over:
-                raise ApiError(view.error, topic_error_message(topic, view.error))
-            yield call_timeout.begin_wait_ms()
-        leaders = view.leaders
-        led = [index for index, leader in leaders.items() if leader.broker_id != NO_LEADER]
-        return sorted(led or leaders)
+        view = exchange.track_topic(topic, self._now_ms())
+        self._core.awaited_topic = topic
+        try:
+            while len(view.leaders) < count:
+                if exchange.is_topic_unusable(view, self._now_ms()) or call_timeout.is_over:
+                    break
+                if view.leaders:
+                    # A broker may not know the added partitions yet, so this asks repeatedly.
+                    exchange.refresh_metadata_soon(self._now_ms())
+                elif exchange.descriptions:
+                    exchange.waits.record_failure(f"topic {topic}", self._now_ms(), view.error)
+                yield call_timeout.begin_wait_ms()
+        finally:
+            self._core.awaited_topic = None
+        return view
 
     def _initialize(self, transport: Transport) -> None:
         if self._is_forked_copy:

@@ -40,6 +40,7 @@ from kcluster.client_core.producer_partitions import (
     TopicState,
     UnroutedRecord,
     topic_error_message,
+    topic_timeout_error,
 )
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.client_core.producer_transactions import ProducerTransactions
@@ -91,6 +92,8 @@ class ProducerCore:
         self._partitions: list[PartitionState] = []
         self._unplaced: set[str] = set()
         """Topics with records that wait until the partitions of the topic are known."""
+        self.awaited_topic: str | None = None
+        """The topic whose partitions the caller waits for. It is kept although it has no record."""
         self._is_idempotent = self.settings.enable_idempotence and self.settings.acks == -1
         self.transactions: ProducerTransactions | None = None
         """None for a producer without `transactional_id`."""
@@ -299,7 +302,8 @@ class ProducerCore:
             is_unused = (
                 view.error or now_ms - topic_state.used_ms >= self.exchange.timeouts.metadata_ms
             )
-            if is_unused and topic in self.exchange.topics and not topic_state.has_records:
+            can_drop = topic in self.exchange.topics and topic != self.awaited_topic
+            if is_unused and can_drop and not topic_state.has_records:
                 # Treat it as new when it is used again (`metadata.max.idle.ms`).
                 self.exchange.untrack_topic(topic)
                 topic_state.view = TopicView()
@@ -354,11 +358,7 @@ class ProducerCore:
                 message = topic_error_message(topic, view.error)
                 self._fail_waiting_records(topic, view.error, message)
             elif waiting[0].deadline_ms <= now_ms:
-                code = view.error
-                message = topic_error_message(topic, view.error)
-                if code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                    code = ErrorCode.REQUEST_TIMED_OUT
-                    message = f"the partitions of topic {topic} were not known in time"
+                code, message = topic_timeout_error(topic, view.error)
                 self._fail_waiting_records(topic, code, message, now_ms)
             elif self.exchange.descriptions:
                 self.exchange.waits.record_failure(f"topic {topic}", now_ms, view.error)

@@ -157,6 +157,14 @@ class TopicState:
                 return
 
 
+def topic_timeout_error(topic: str, code: ErrorCode) -> tuple[ErrorCode, str]:
+    """Return the code and the message for a topic whose partitions were not known in time. `code`
+    is the topic's error in the last Metadata response."""
+    if code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+        return code, topic_error_message(topic, code)
+    return ErrorCode.REQUEST_TIMED_OUT, f"the partitions of topic {topic} were not known in time"
+
+
 def topic_error_message(topic: str, code: ErrorCode) -> str:
     match code:
         case ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:

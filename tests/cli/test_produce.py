@@ -108,7 +108,7 @@ def test_a_retention_that_cannot_be_read_is_taken_as_the_default(
         raise ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
     monkeypatch.setattr(target_topic, "connect_admin", refuse)
-    topic = target_topic.TargetTopic("orders", ConnectionTarget(), "", wait_for_topic=lambda: 1)
+    topic = target_topic.TargetTopic("orders", ConnectionTarget(), "", session=Mock())
     topic.check_sent_records([InputRecord(3, b"tea", timestamp_ms=1_600_000_000_000)])
     assert "not known (TOPIC_AUTHORIZATION_FAILED) but is 7d" in capsys.readouterr().err
 

@@ -229,7 +229,7 @@ def produce(
         session = ProduceSession(
             producer=producer, settings=settings, topic=topic, at=at, rate=rate, key_hint=key_hint
         )
-        target = TargetTopic(topic, brokers, at, session.wait_for_topic)
+        target = TargetTopic(topic, brokers, at, session)
         producer._set_topic_created_callback(target.on_created)
         target.warn_if_name_is_a_partition()
         lines: Iterable[produce_input.Lines]
@@ -257,6 +257,8 @@ def produce(
                     checks_subject = False
                     _warn_if_subject_exists(topic, cluster, bootstrap, registry)
                 if block:
+                    with session.holding_back(block):
+                        target.prepare_for_block(block, key_bytes, partition)
                     session.send_block(block, key_bytes, headers, partition)
                     target.check_sent_records(block)
 

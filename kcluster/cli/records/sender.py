@@ -172,6 +172,22 @@ class ProduceSession:
             self._poll(INPUT_CHECK_MS)
         return count
 
+    def wait_for_partitions(self, count: int) -> int:
+        """Wait until the producer knows `count` partitions of the topic, and return how many it
+        knows. These are fewer if the topic is refused. No record needs to have been sent."""
+        timeout_ms = self.settings.delivery_timeout_ms
+        return self.producer._await_partition_count(self.topic, count, timeout_ms)
+
+    @contextmanager
+    def holding_back(self, records: Sequence[InputRecord]) -> Iterator[None]:
+        """Report these records as not acknowledged if an error or Ctrl-C ends the `with` block,
+        because they were read and will not be sent."""
+        try:
+            yield
+        except BaseException:
+            self._sent += len(records)
+            raise
+
     @defers_interrupts
     def _poll(self, timeout_ms: int) -> None:
         self._check_deliveries(self.producer.poll(timeout_ms))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -12,6 +12,7 @@ from kcluster.basics.partitions import parse_partition_name
 from kcluster.basics.wording import duration_text, format_duration
 from kcluster.cli.framework import output
 from kcluster.cli.framework.admin_access import explain_errors
+from kcluster.cli.records.sender import ProduceSession
 from kcluster.client.admin import Admin, connect_admin
 from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.errors import ApiError, ErrorCode
@@ -37,17 +38,19 @@ class TargetTopic:
     """
 
     def __init__(
-        self, name: str, brokers: ConnectionTarget, at: str, wait_for_topic: Callable[[], int]
+        self, name: str, brokers: ConnectionTarget, at: str, session: ProduceSession
     ) -> None:
-        """`at` has the options that select the cluster in hints. `wait_for_topic` waits until the
-        producer knows the topic, and returns the number of its partitions."""
+        """`at` has the options that select the cluster in hints."""
         self._name = name
         self._brokers = brokers
         self._at = at
-        self._wait_for_topic = wait_for_topic
+        self._session = session
         self._is_created = False
         self._partition_count = 0
         self._has_grown = False
+        self._has_hashed_keys = False
+        """Whether the key of a record in an earlier block has chosen its partition."""
+        self._has_warned_of_keys = False
         self._checks_age = True
         self._retention: tuple[int, str] | None = None
         """The age at which records are deleted, and the words for it. None until it is needed."""
@@ -71,32 +74,57 @@ class TargetTopic:
                 what = f"{self._name} is taken as a new topic, and not as a partition of {topic}"
                 output.warning(make_hints_runnable(f"{what}; for that partition: {command}"))
 
+    def prepare_for_block(
+        self, records: Sequence[InputRecord], key: bytes | None, partition: int | None
+    ) -> None:
+        """Add the partitions that a block names, before the producer places its records. So no
+        record's deadline runs meanwhile, and all its keys are hashed over the same partitions.
+
+        `key` and `partition` are those of -k and -p."""
+        named = {record.partition for record in records}
+        counts = [index + 1 for index in named if index is not None]
+        count = max((count for count in counts if count <= ADDED_PARTITIONS_MAX), default=0)
+        if count > self._partition_count:
+            self._add_partitions_if_created(count)
+        if partition is None and not self._has_hashed_keys:
+            self._has_hashed_keys = any(
+                record.partition is None and (key is not None or record.key is not None)
+                for record in records
+            )
+
     def check_sent_records(self, records: Sequence[InputRecord]) -> None:
         """Check records after the producer has taken them, so that the producer creates a missing
         topic."""
         for record in records:
-            if record.partition is not None and record.partition >= self._partition_count:
-                self._add_partitions_if_created(record.partition + 1)
             if record.timestamp_ms is not None and self._checks_age:
                 self._warn_if_too_old(record.number, record.timestamp_ms)
 
     def _add_partitions_if_created(self, count: int) -> None:
-        """Raise the number of partitions to `count` if this command has created the topic.
+        """Raise the number of partitions to `count` if this command has created the topic, and wait
+        until the producer knows them.
 
         A topic that existed before is never changed. The producer fails if such a topic lacks the
         partition of a record.
         """
-        self._partition_count = max(self._partition_count, self._wait_for_topic())
-        if not self._is_created or not self._partition_count < count <= ADDED_PARTITIONS_MAX:
+        self._partition_count = max(self._partition_count, self._session.wait_for_partitions(1))
+        if not self._is_created or count <= self._partition_count:
             return
         what = f"the new topic {self._name} cannot get the partition {count - 1}"
         hint = command_with_name("topic alter", self._name, f" -p {count}{self._at}")
         with explain_errors(what, hint), connect_admin(self._brokers) as admin:
             admin.add_partitions(self._name, count)
-        self._partition_count = count
         if not self._has_grown:
             self._has_grown = True
             output.note(f"topic {self._name} gets the partitions that the records name")
+        if self._has_hashed_keys and not self._has_warned_of_keys:
+            self._has_warned_of_keys = True
+            output.warning(
+                f"topic {self._name} has grown from {self._partition_count} to {count} partitions"
+                " after records were placed by their keys, so one key can be in two partitions;"
+                " to prevent this, create the topic with all its partitions first"
+            )
+        self._partition_count = count
+        self._session.wait_for_partitions(count)
 
     def _warn_if_too_old(self, number: int, timestamp_ms: int) -> None:
         if self._retention is None:
@@ -117,7 +145,7 @@ class TargetTopic:
     def _look_up_retention(self) -> tuple[int, str] | None:
         """Return None if the topic deletes no record for its timestamp. A user who may write to a
         topic often may not read its configs, and then Kafka's default is assumed."""
-        self._wait_for_topic()
+        self._session.wait_for_topic()
         try:
             with connect_admin(self._brokers, LOOKUP_MS) as admin:
                 configs = {config.name: config.value for config in admin.configs(self._name)}
