@@ -2,9 +2,9 @@
 
 Reading any part can raise RegistryError.
 
-Clients differ in what they send. Unknown parameters and fields are ignored, except for settings
-(`config_settings.py`). Null stands for a missing field, `True` is `true`, and a path may end with a
-slash.
+Clients differ in what they send. Unknown parameters and fields are ignored, except for some
+settings (`config_settings.py`). Null stands for a missing field, `True` is `true`, and a path may
+end with a slash.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from urllib.parse import parse_qsl, unquote
 import msgspec
 
 from kcluster.registry.changes import NOT_GIVEN
-from kcluster.registry.config_settings import why_unsupported
+from kcluster.registry.config_settings import log_ignored_settings, why_unsupported
 from kcluster.registry.errors import RegistryError, RegistryErrorCode
 from kcluster.registry.records import (
     NUMBER_MAX,
@@ -182,7 +182,8 @@ class RestRequest:
     def config_from_body(self, current_level: str | None) -> SubjectConfig:
         """The settings in the body. `current_level` is the compatibility level that applies now."""
         body = self._decode_body(_ConfigBody)
-        for name, value in self._decode_body(dict).items():
+        settings = self._decode_body(dict)
+        for name, value in settings.items():
             if value and name in ("defaultRuleSet", "overrideRuleSet"):
                 raise unsupported_error(f"{RULES}, so it refuses the setting {name}")
             if unsupported := why_unsupported(name, value):
@@ -191,6 +192,7 @@ class RestRequest:
         if level is None and body.compatibility_level not in (None, "", current_level):
             message = "Only responses have compatibilityLevel. Set the level with compatibility."
             raise RegistryError(RegistryErrorCode.INVALID_LEVEL, message)
+        log_ignored_settings(settings)
         return SubjectConfig(self.optional_subject, level and level.upper(), body.normalize)
 
     def mode_from_body(self) -> str:

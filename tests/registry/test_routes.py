@@ -167,17 +167,14 @@ def test_a_refusal_with_422_names_its_reason(
     [
         ("compatibilityPolicy", "LENIENT"),
         ("compatibilityPolicy", "LOGICAL"),
-        ("validateFields", True),
-        ("validateNewSchemas", False),
         ("alias", "t"),
-        ("aliasForDeks", "t"),
         ("compatibilityGroup", "major"),
         ("defaultMetadata", {"properties": {"a": "b"}}),
         ("overrideRuleSet", {"domainRules": [{}]}),
-        ("settingOfTheFuture", 1),
+        ("overrideMetadata", {"properties": {"a": "b"}}),
     ],
 )
-def test_a_setting_that_is_not_followed_is_refused_by_name(
+def test_a_setting_that_would_change_results_is_refused_by_name(
     registry: InMemory, path: str, name: str, value: object
 ) -> None:
     before = len(registry.log)
@@ -185,6 +182,38 @@ def test_a_setting_that_is_not_followed_is_refused_by_name(
         answer_to(registry, f"PUT {path}", {"compatibility": "FULL", name: value})
     assert raised.value.http_status == 422
     assert len(registry.log) == before
+
+
+@pytest.mark.parametrize("path", ["/config", "/config/s"])
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("validateFields", True),
+        ("validateNewSchemas", False),
+        ("validateRules", True),
+        ("aliasForDeks", "t"),
+        ("subject", "s"),
+        ("settingOfTheFuture", False),
+    ],
+)
+def test_a_harmless_setting_is_logged_and_the_level_is_set(
+    registry: InMemory, path: str, name: str, value: object, caplog: pytest.LogCaptureFixture
+) -> None:
+    defaults = {"alias": None, "compatibilityPolicy": "STRICT"}
+    registry(f"PUT {path}", {"compatibility": "FULL", name: value} | defaults)
+    assert registry(f"GET {path}") == {"compatibilityLevel": "FULL"}
+    assert caplog.messages == [f"the registry ignores the setting '{name}' of PUT /config"]
+
+
+def test_the_log_of_ignored_settings_is_bounded(
+    registry: InMemory, caplog: pytest.LogCaptureFixture
+) -> None:
+    unknown = {f"{number}\n" * 1000: 1 for number in range(21)}
+    registry("PUT /config", {"compatibility": "FULL"} | unknown)
+    *named, total = caplog.messages
+    assert len(named) == 20
+    assert all(len(line) < 200 and "\n" not in line for line in named)
+    assert "21 settings" in total
 
 
 @pytest.mark.parametrize(
