@@ -15,12 +15,13 @@ import pytest
 from kcluster.cli.framework import parameters
 from tests.support.cli import parsing
 from tests.support.pages import DOCS, GENERATED, ROOT, blocks
-from tests.support.reference import commands, events, markdown, python_api
+from tests.support.reference import commands, events, markdown, metrics, python_api
 
 GENERATORS = {
     "commands.md": commands.text,
     "python-api.md": python_api.text,
     "events.md": events.text,
+    "metrics.md": metrics.text,
 }
 
 

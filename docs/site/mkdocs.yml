@@ -95,6 +95,7 @@ nav:
       - reference/python-api.md
       - reference/settings.md
       - reference/events.md
+      - reference/metrics.md
       - reference/directories.md
       - reference/kafka-apis.md
       - reference/clients.md

@@ -153,6 +153,21 @@ def _broker_metrics(snapshot: ClusterSnapshot) -> Iterator[Metric]:
         "Partitions that the broker leads and that have fewer in-sync replicas than assigned",
         lambda b: under.count(b.id),
     )
+    # As in Kafka's `Partition.isUnderMinIsr` and `isAtMinIsr`, only the leader counts a partition,
+    # and `min_isr` is at most the number of replicas (`effectiveMinIsr`).
+    below_min = [p.leader for p in snapshot.partitions if p.is_below_min_isr]
+    at_min = [p.leader for p in snapshot.partitions if len(p.isr) == p.min_isr]
+    minimum = "min.insync.replicas, or the number of replicas if that is smaller"
+    yield gauge(
+        f"{manager}_underminisrpartitioncount",
+        f"Partitions that the broker leads and whose ISR is smaller than {minimum}",
+        lambda b: below_min.count(b.id),
+    )
+    yield gauge(
+        f"{manager}_atminisrpartitioncount",
+        f"Partitions that the broker leads and whose ISR is exactly as large as {minimum}",
+        lambda b: at_min.count(b.id),
+    )
     yield gauge(
         "kafka_server_replicafetchermanager_maxlag",
         "Largest number of records by which a replica on the broker is behind its leader",
@@ -184,7 +199,7 @@ def _traffic_metrics(counters: Mapping[int, BrokerCounters]) -> Iterator[Metric]
         lambda totals: totals.requests,
     )
     yield throttled.counter(
-        "kcluster_throttle_seconds", "Sum of these throttle times", lambda t: t.total_ms / 1000
+        "kcluster_throttle_seconds", "Sum of the throttle times", lambda t: t.total_ms / 1000
     )
 
 

@@ -14,6 +14,7 @@ from prometheus_client import CollectorRegistry, make_wsgi_app
 from prometheus_client.core import Metric
 
 from kcluster.basics.addresses import format_address
+from kcluster.basics.partitions import OFFSETS_TOPIC
 from kcluster.basics.process_ids import MONITORING_CLIENT_ID
 from kcluster.client.admin import GROUPS_MS, connect_admin
 from kcluster.client.transport import by_name  # noqa: F401 - not at the first request
@@ -32,6 +33,9 @@ SNAPSHOT_MS: Final = 1_000
 """How often the metrics of the processes are renewed."""
 GROUPS_S: Final = 5.0
 """How often the consumer groups and the other readers are described anew, for their lag."""
+OUTAGE_GROUPS_MS: Final = 1_000
+"""How long the first metrics wait for the groups while a broker that they need is down. The usual
+timeout would use up the 10 s that Prometheus allows for a scrape."""
 
 
 @contextlib.contextmanager
@@ -99,7 +103,8 @@ class ClusterCollector:
         ]
 
     def __enter__(self) -> ClusterCollector:
-        self._groups = self._describe_groups()
+        timeout_ms = OUTAGE_GROUPS_MS if _lacks_leader_for_groups(self._snapshot) else GROUPS_MS
+        self._groups = self._describe_groups(timeout_ms)
         self._readers = self._describe_readers()
         for thread in self._threads:
             thread.start()
@@ -131,7 +136,7 @@ class ClusterCollector:
 
     def _refresh_groups(self) -> None:
         while not self._ended.wait(GROUPS_S):
-            self._groups = self._describe_groups()
+            self._groups = self._describe_groups(GROUPS_MS)
 
     def _refresh_readers(self) -> None:
         while not self._ended.wait(GROUPS_S):
@@ -147,11 +152,26 @@ class ClusterCollector:
             return groupless_readers(control, servers)
         return []
 
-    def _describe_groups(self) -> list[Group]:
+    def _describe_groups(self, timeout_ms: int) -> list[Group]:
         """Return the current groups, or the last known ones if no broker responds."""
+        # No group exists before this topic does. A client cannot tell a missing topic from a hidden
+        # one, so it would wait for every broker in Metadata, also for one that has just died.
+        if not any(partition.topic == OFFSETS_TOPIC for partition in self._snapshot.partitions):
+            return []
         with (
             contextlib.suppress(KclusterError),
-            connect_admin(self._target, GROUPS_MS, client_id=MONITORING_CLIENT_ID) as admin,
+            connect_admin(self._target, timeout_ms, client_id=MONITORING_CLIENT_ID) as admin,
         ):
             return admin.describe_groups()
         return self._groups
+
+
+def _lacks_leader_for_groups(snapshot: ClusterSnapshot) -> bool:
+    """Whether describing the groups may have to wait for an election. It needs every group
+    coordinator, and asks each partition that has a leader for its offsets."""
+    running = {broker.id for broker in snapshot.brokers if broker.state == "running"}
+    return any(
+        partition.leader not in running
+        for partition in snapshot.partitions
+        if partition.topic == OFFSETS_TOPIC or not partition.is_offline
+    )

@@ -7,177 +7,20 @@ import math
 import re
 from pathlib import Path
 
+import msgspec
 import pytest
 from prometheus_client.core import CollectorRegistry, Metric
 from prometheus_client.exposition import generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
-from kcluster.client_core.results import Group, GroupOffset
 from kcluster.observe.metrics import metric_families
-from kcluster.observe.readers import Reader, ReaderPartition
-from kcluster.observe.snapshot import (
-    BrokerStatus,
-    ClusterSnapshot,
-    CoordinatorStatus,
-    PartitionStatus,
-    ReplicaStatus,
-    SupervisorStatus,
-)
-from kcluster.wire.bus import monitoring
+from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
+from tests.support.metrics_example import GROUPS, READER, SNAPSHOT
 
 Samples = dict[tuple[str, tuple[tuple[str, str], ...]], float]
 """By name and labels."""
 
 EXAMPLES = Path(__file__).parents[2] / "examples" / "metrics"
-
-FETCH_TIMES = monitoring.RequestTimes(1, 4, 7_000, [1, 2, *[0] * 10, 1])
-
-SNAPSHOT = ClusterSnapshot(
-    schema=1,
-    name="dev",
-    health="degraded",
-    problems=["broker 2 is killed"],
-    cluster_id="id",
-    bootstrap="127.0.0.1:19092",
-    directory="/data",
-    supervisor=SupervisorStatus(10, 1000, 20),
-    coordinator=CoordinatorStatus(
-        pid=11,
-        state="running",
-        data_dir="/data/coordinator",
-        metadata_offset=5,
-        incarnation=1,
-        rss=2000,
-        cpu_ms=30,
-        starts=1,
-    ),
-    brokers=[
-        BrokerStatus(
-            id=1,
-            pid=12,
-            state="running",
-            host="127.0.0.1",
-            port=19092,
-            data_dir="/data/broker-1",
-            is_fenced=False,
-            incarnation=2,
-            broker_epoch=3,
-            rss=3000,
-            cpu_ms=4500,
-            starts=1,
-            leads=1,
-            replicas=1,
-            max_lag=0,
-            counters=monitoring.BrokerCounters(
-                monitoring.TrafficCounters(100, 50, 7),
-                {"orders": monitoring.TrafficCounters(100, 50, 7)},
-                [FETCH_TIMES],
-                3,
-                monitoring.ThrottleCounters(2, 1500),
-            ),
-        ),
-        BrokerStatus(
-            id=2,
-            pid=None,
-            state="killed",
-            host="127.0.0.1",
-            port=19093,
-            data_dir="/data/broker-2",
-            is_fenced=True,
-            replicas=1,
-        ),
-    ],
-    partitions=[
-        PartitionStatus(
-            topic="orders",
-            partition=0,
-            leader=1,
-            leader_epoch=4,
-            isr=[1],
-            elr=[],
-            replicas=[
-                ReplicaStatus(
-                    broker=1,
-                    role="leader",
-                    log_start=0,
-                    log_end=7,
-                    high_watermark=7,
-                    lag=0,
-                    size=100,
-                    segments=[(0, 60), (5, 40)],
-                ),
-                ReplicaStatus(
-                    broker=2,
-                    role="down",
-                    log_start=0,
-                    log_end=5,
-                    high_watermark=5,
-                    lag=2,
-                    size=60,
-                    segments=[(0, 60)],
-                ),
-            ],
-            last_stable_offset=4,
-        ),
-        PartitionStatus(
-            topic="orders",
-            partition=1,
-            leader=-1,
-            leader_epoch=2,
-            isr=[],
-            elr=[2],
-            replicas=[ReplicaStatus(2, "down")],
-        ),
-    ],
-    events={"IsrShrunk": 2, "Elected": 3},
-)
-
-GROUPS = [
-    Group(
-        group="billing",
-        state="Stable",
-        protocol_type="consumer",
-        protocol="range",
-        coordinator=1,
-        members=[],
-        partitions=[
-            GroupOffset(
-                topic="orders",
-                partition=0,
-                committed=4,
-                log_start=0,
-                log_end=7,
-                lag=3,
-                member=None,
-                host=None,
-                client_id=None,
-            ),
-            GroupOffset(
-                topic="orders",
-                partition=1,
-                committed=None,
-                log_start=None,
-                log_end=None,
-                lag=None,
-                member=None,
-                host=None,
-                client_id=None,
-            ),
-        ],
-    )
-]
-
-READ = [ReaderPartition(0, 4, 7, 3), ReaderPartition(2, None, None, None)]
-READER = Reader(
-    name="job",
-    topic="orders",
-    client_ids=["job"],
-    is_connected=False,
-    idle_ms=0,
-    lag=None,
-    partitions=READ,
-    topic_partitions=3,
-)
 
 
 class Fixed:
@@ -245,6 +88,37 @@ def test_metrics_have_the_names_of_kafkas_exporters(
     value: float,
 ) -> None:
     assert samples[name, tuple(sorted(labels.items()))] == value
+
+
+@pytest.mark.parametrize(
+    ("leader", "isr", "min_isr", "under", "at"),
+    [
+        (1, [1, 2, 3], 2, 0, 0),
+        (1, [1, 2], 2, 0, 1),
+        (1, [1], 2, 1, 0),
+        (1, [1, 2, 3], 3, 0, 1),
+        (-1, [], 2, 0, 0),
+        (-1, [1], 1, 0, 0),
+    ],
+)
+def test_only_the_leader_counts_a_partition_that_is_under_or_at_min_isr(
+    leader: int, isr: list[int], min_isr: int, under: int, at: int
+) -> None:
+    partition = PartitionStatus(
+        topic="orders",
+        partition=0,
+        leader=leader,
+        leader_epoch=0,
+        isr=isr,
+        elr=[],
+        replicas=[ReplicaStatus(id, "down") for id in (1, 2, 3)],
+        min_isr=min_isr,
+    )
+    snapshot = msgspec.structs.replace(SNAPSHOT, partitions=[partition])
+    families = {family.name: family.samples for family in metric_families(snapshot, [])}
+    for name, count in (("under", under), ("at", at)):
+        samples = families[f"kafka_server_replicamanager_{name}minisrpartitioncount"]
+        assert {sample.labels["broker"]: sample.value for sample in samples} == {"1": count, "2": 0}
 
 
 def test_request_times_are_a_cumulative_histogram_in_seconds(

@@ -1,0 +1,60 @@
+"""The metrics do not wait for a group coordinator while a broker is down."""
+
+from __future__ import annotations
+
+import time
+import urllib.request
+
+import pytest
+from confluent_kafka import Consumer, TopicPartition
+
+from kcluster import Cluster
+from kcluster.client.admin import GROUPS_MS
+from kcluster.observe.metrics_server import serve_metrics
+
+pytestmark = [pytest.mark.live, pytest.mark.extended, pytest.mark.timeout(120)]
+
+COMMITTED = 'current_offset{consumergroup="billing",partition="0",topic="orders"} 0.0'
+
+
+def first_scrape(cluster: Cluster) -> str:
+    """`metrics --once` prints what the first scrape returns."""
+    start_s = time.monotonic()
+    with serve_metrics(cluster.name, 0) as (url, _), urllib.request.urlopen(url) as response:
+        assert time.monotonic() - start_s < 0.6 * GROUPS_MS / 1000
+        return str(response.read().decode())
+
+
+def total(metrics: str, name: str) -> float:
+    lines = [line for line in metrics.splitlines() if f"_{name}{{" in line]
+    assert lines
+    return sum(float(line.split()[-1]) for line in lines)
+
+
+def commit_an_offset(cluster: Cluster) -> None:
+    cluster.topic("orders")
+    consumer = Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "billing"})
+    consumer.commit(offsets=[TopicPartition("orders", 0, 0)], asynchronous=False)
+    consumer.close()
+
+
+def test_a_dead_broker_delays_no_metrics_of_a_cluster_without_groups(live_home: object) -> None:
+    with Cluster(3) as cluster:
+        cluster.topic("orders", num_partitions=3, config={"min.insync.replicas": "2"})
+        cluster.topic("strict", num_partitions=2, config={"min.insync.replicas": "3"})
+        cluster.kill(2)
+        metrics = first_scrape(cluster)
+    assert total(metrics, "atminisrpartitioncount") == 3
+    assert total(metrics, "underminisrpartitioncount") == 2
+
+
+def test_groups_are_reported_as_long_as_they_have_a_coordinator(live_home: object) -> None:
+    with Cluster(3) as cluster:
+        commit_an_offset(cluster)
+        cluster.kill(2)
+        assert COMMITTED in first_scrape(cluster)
+        cluster.kill(controller=True)
+        assert COMMITTED in first_scrape(cluster)
+        # Without the controller, no broker takes over the groups of broker 1.
+        cluster.pause(1)
+        assert 'kcluster_process_up{process="broker-1"} 0.0' in first_scrape(cluster)
