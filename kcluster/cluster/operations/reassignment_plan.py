@@ -25,6 +25,7 @@ from kcluster.cluster.operations.racks import NO_RACKS, Racks
 from kcluster.cluster.process_lookup import partition_states
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import InvalidInput, UsageError
+from kcluster.text_formats.encodings import decode_file, detect_encoding, find_typographic_char
 
 Assignments = Mapping[TopicPartition, Sequence[int]]
 """Replicas by partition, the preferred leader first."""
@@ -290,14 +291,20 @@ class _ReassignmentFile(msgspec.Struct):
     version: int = 1
 
 
-def parse_reassignment_file(text: bytes, name: str) -> dict[TopicPartition, list[int]]:
+def parse_reassignment_file(content: bytes, name: str) -> dict[TopicPartition, list[int]]:
     """Parse a plan. Raises UsageError when it is not valid; `name` is the name of the file."""
-    user_files.check_json_nesting(text, name)
+    # UTF-8 is not decoded here, because fields that are ignored may have any bytes.
+    if detect_encoding(content, is_json=True):
+        content = decode_file(content, name, _EXAMPLE).encode()
+    user_files.check_json_nesting(content, name)
     try:
-        file = msgspec.json.decode(text, type=_ReassignmentFile)
+        file = msgspec.json.decode(content, type=_ReassignmentFile)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        what = f"{name} is not a valid reassignment file"
-        raise InvalidInput(what, str(error), _EXAMPLE) from None
+        why = str(error)
+        typographic_char = find_typographic_char(content.decode(errors="ignore"))
+        if typographic_char and not isinstance(error, msgspec.ValidationError):
+            why += f": there is {typographic_char}"
+        raise InvalidInput(f"{name} is not a valid reassignment file", why, _EXAMPLE) from None
     wanted: dict[TopicPartition, list[int]] = {}
     for entry in file.partitions:
         tp = TopicPartition(entry.topic, entry.partition)
