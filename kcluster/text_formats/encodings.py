@@ -152,14 +152,23 @@ def read_toml(file: Path, hint: str = "") -> dict[str, Any]:
     """Read and parse a TOML file. Raises UsageError, which names the line, if that fails."""
     text = read_toml_text(file, hint)
     try:
-        return user_files.parse_toml(text, str(file))
+        return parse_toml_text(text, str(file))
+    except ValueError as error:
+        raise InvalidInput(f"{file} is not valid TOML", str(error), hint) from None
+
+
+def parse_toml_text(text: str, file_name: str) -> dict[str, Any]:
+    """Parse TOML that a person has written, with the errors of `user_files.parse_toml`. The
+    ValueError also names a typographic character in the line of the mistake."""
+    try:
+        return user_files.parse_toml(text, file_name)
     except ValueError as error:
         # Before Python 3.14, tomllib has the number of the line only in its message.
         match = re.search(r"at line (\d+)", str(error))
         line = text.split("\n")[int(match[1]) - 1] if match else ""
-        typographic_char = find_typographic_char(line.partition("#")[0])
-        why = f"{error}: there is {typographic_char}" if typographic_char else str(error)
-        raise InvalidInput(f"{file} is not valid TOML", why, hint) from None
+        if typographic_char := find_typographic_char(line.partition("#")[0]):
+            raise ValueError(f"{error}: there is {typographic_char}") from None
+        raise
 
 
 def find_typographic_char(text: str) -> str:

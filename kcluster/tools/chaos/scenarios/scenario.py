@@ -30,7 +30,7 @@ from kcluster.basics.partitions import NO_LEADER
 from kcluster.basics.quantities import parse_duration_ms
 from kcluster.errors import InvalidInput, NotFound, UsageError
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
-from kcluster.text_formats.encodings import decode_file
+from kcluster.text_formats.encodings import decode_file, parse_toml_text
 
 SHIPPED: Final = Path(__file__).with_name("shipped")
 """The directory of the scenarios that belong to kcluster."""
@@ -137,7 +137,7 @@ def read_scenario_text(path: Path) -> str:
 def parse_scenario(path: Path) -> Scenario:
     """Read and validate a scenario's file. Raises UsageError if it has a mistake."""
     try:
-        content = user_files.parse_toml(read_scenario_text(path), str(path))
+        content = parse_toml_text(read_scenario_text(path), str(path))
         scenario = msgspec.convert(content, Scenario)
         _validate_scenario(scenario)
     except (msgspec.ValidationError, ValueError) as error:

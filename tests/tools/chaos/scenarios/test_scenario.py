@@ -153,6 +153,8 @@ def test_files_are_read_as_editors_save_them(encoding: str, tmp_path: Path) -> N
         ("", "missing required field `steps`"),
         ("steps = []", "between 1 and"),
         ("[[steps", "Expected"),
+        (STEP.replace("at =", "at\u00a0="), "line 2, column 3): there is U+00A0 no-break space"),
+        (STEP.replace('"heal"', "\u201cheal\u201d"), "U+201C left double quotation mark"),
         ('[[steps]]\nrun = "heal"', "needs one of at, every, after, when"),
         ('[[steps]]\nafter = "1s"\nrun = "heal"', "step 1 has no previous step"),
         (STEP + 'evry = "1s"', "evry"),
@@ -169,7 +171,7 @@ def test_files_are_read_as_editors_save_them(encoding: str, tmp_path: Path) -> N
 )
 def test_a_mistake_in_a_file_is_named(text: str, why: str, tmp_path: Path) -> None:
     path = tmp_path / "wrong.toml"
-    path.write_text(text)
+    path.write_text(text, "utf-8")
     with pytest.raises(UsageError) as refused:
         parse_scenario(path)
     assert why in f"{refused.value.what} {refused.value.why}"
