@@ -139,3 +139,9 @@ def test_ls_imports_neither_the_servers_nor_asyncio(tmp_path: Path) -> None:
     _, row, imported = listed.splitlines()
     assert row.split()[:2] == ["dev", "stopped"]
     assert imported == "[]"
+
+
+def test_the_help_of_down_names_the_command_that_deletes_the_data(capsys: Output) -> None:
+    code, text, _ = run("down --help", capsys)
+    assert code == 0
+    assert "kcluster purge" in " ".join(text.split())

@@ -68,7 +68,8 @@ def down(
 ) -> None:
     """Stop a cluster and keep its data.
 
-    --force also stops a cluster that does not respond. Acknowledged records are kept.
+    --force also stops a cluster that does not respond. Acknowledged records are kept. To delete a
+    cluster with its data, use `kcluster purge`.
 
     \b
     kcluster down
