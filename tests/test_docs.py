@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.core.metadata.features import supported_features
+from kcluster.processes.network.broker_ports import FIRST_PORT
 from kcluster.wire.apis import APIS
 from kcluster.wire.codec.types import VersionRange
 from tests.support.generated_tables import assert_tables_are_current
@@ -62,6 +63,11 @@ def test_each_difference_from_kafka_says_whether_like_kafka_removes_it() -> None
 
 def test_the_readme_is_short() -> None:
     assert len(README.read_text("utf-8").splitlines()) <= README_LINES_MAX
+
+
+def test_the_readme_gives_the_addresses_of_all_three_brokers() -> None:
+    addresses = ",".join(f"localhost:{FIRST_PORT + index}" for index in range(3))
+    assert f"`{addresses}`" in README.read_text("utf-8")
 
 
 @functools.cache
