@@ -18,7 +18,7 @@ from urllib.parse import parse_qsl, unquote
 import msgspec
 
 from kcluster.registry.changes import NOT_GIVEN
-from kcluster.registry.config_settings import log_ignored_settings, why_unsupported
+from kcluster.registry.config_settings import why_unsupported
 from kcluster.registry.errors import RegistryError, RegistryErrorCode
 from kcluster.registry.records import (
     NUMBER_MAX,
@@ -80,6 +80,8 @@ class RestRequest:
     """Whether the client ignores fields that it does not know. Old Java clients fail on them."""
     named: dict[str, str] = field(default_factory=dict)
     """The segments that stand for a subject, a version or an id in the pattern of the route."""
+    settings: dict[str, object] = field(default_factory=dict)
+    """All keys of the body of `PUT /config`, once `config_from_body` has read them."""
 
     @classmethod
     def parse(cls, target: str, body: bytes, *, takes_new_fields: bool) -> RestRequest:
@@ -182,8 +184,8 @@ class RestRequest:
     def config_from_body(self, current_level: str | None) -> SubjectConfig:
         """The settings in the body. `current_level` is the compatibility level that applies now."""
         body = self._decode_body(_ConfigBody)
-        settings = self._decode_body(dict)
-        for name, value in settings.items():
+        self.settings = self._decode_body(dict)
+        for name, value in self.settings.items():
             if value and name in ("defaultRuleSet", "overrideRuleSet"):
                 raise unsupported_error(f"{RULES}, so it refuses the setting {name}")
             if unsupported := why_unsupported(name, value):
@@ -192,7 +194,6 @@ class RestRequest:
         if level is None and body.compatibility_level not in (None, "", current_level):
             message = "Only responses have compatibilityLevel. Set the level with compatibility."
             raise RegistryError(RegistryErrorCode.INVALID_LEVEL, message)
-        log_ignored_settings(settings)
         return SubjectConfig(self.optional_subject, level and level.upper(), body.normalize)
 
     def mode_from_body(self) -> str:

@@ -21,6 +21,7 @@ import msgspec
 
 from kcluster.basics import open_files
 from kcluster.client.runners.runner import Deadline
+from kcluster.registry.config_settings import log_ignored_settings
 from kcluster.registry.errors import RegistryError, RegistryErrorCode
 from kcluster.registry.formats.schema import TEXT_BYTES_MAX
 from kcluster.registry.request import RestRequest
@@ -251,6 +252,8 @@ class _RequestHandler(http.server.BaseHTTPRequestHandler):
         response = self._server.store.execute_request(
             route.needs, lambda subjects: route.run_handler(subjects, request)
         )
+        # The store may run a handler several times, so the handler does not log.
+        log_ignored_settings(request.settings)
         return response if isinstance(response, bytes) else msgspec.json.encode(response)
 
     def _may_be_dns_rebinding(self) -> bool:

@@ -196,24 +196,11 @@ def test_a_setting_that_would_change_results_is_refused_by_name(
         ("settingOfTheFuture", False),
     ],
 )
-def test_a_harmless_setting_is_logged_and_the_level_is_set(
-    registry: InMemory, path: str, name: str, value: object, caplog: pytest.LogCaptureFixture
+def test_a_harmless_setting_does_not_keep_the_level_from_being_set(
+    registry: InMemory, path: str, name: str, value: object
 ) -> None:
-    defaults = {"alias": None, "compatibilityPolicy": "STRICT"}
-    registry(f"PUT {path}", {"compatibility": "FULL", name: value} | defaults)
+    registry(f"PUT {path}", {"compatibility": "FULL", name: value})
     assert registry(f"GET {path}") == {"compatibilityLevel": "FULL"}
-    assert caplog.messages == [f"the registry ignores the setting '{name}' of PUT /config"]
-
-
-def test_the_log_of_ignored_settings_is_bounded(
-    registry: InMemory, caplog: pytest.LogCaptureFixture
-) -> None:
-    unknown = {f"{number}\n" * 1000: 1 for number in range(21)}
-    registry("PUT /config", {"compatibility": "FULL"} | unknown)
-    *named, total = caplog.messages
-    assert len(named) == 20
-    assert all(len(line) < 200 and "\n" not in line for line in named)
-    assert "21 settings" in total
 
 
 @pytest.mark.parametrize(

@@ -147,6 +147,32 @@ def test_a_parameter_without_effect_is_logged_once(caplog: pytest.LogCaptureFixt
     ]
 
 
+def put_config(settings: dict[str, object]) -> int:
+    body = json.dumps({"compatibility": "FULL"} | settings).encode()
+    [(status, _)] = talk(b"PUT /config HTTP/1.1\r\nContent-Length: %d\r\n\r\n" % len(body) + body)
+    return status
+
+
+def test_each_ignored_setting_of_an_accepted_request_is_logged(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    assert put_config({"compatibility": "WRONG", "refused": 1}) == 422
+    defaults = {"alias": None, "compatibilityPolicy": "STRICT"}
+    assert put_config({"validateFields": True, "unknown": False, **defaults}) == 200
+    assert caplog.messages == [
+        "the registry ignores the setting 'validateFields' of PUT /config",
+        "the registry ignores the setting 'unknown' of PUT /config",
+    ]
+
+
+def test_the_log_of_ignored_settings_is_bounded(caplog: pytest.LogCaptureFixture) -> None:
+    assert put_config({f"{number}\n" * 200: 1 for number in range(21)}) == 200
+    *named, total = caplog.messages
+    assert len(named) == 20
+    assert all(len(line) < 200 and "\n" not in line for line in named)
+    assert "21 settings" in total
+
+
 BROWSER = {"User-Agent": "Mozilla/5.0 (X11; Linux x86_64)", "Accept-Language": "en"}
 
 
