@@ -54,12 +54,13 @@ def follow_hint(text: str, before: str) -> None:
 def test_the_report_begins_with_the_verdict_and_names_the_new_leaders(cluster: Cluster) -> None:
     orders = cluster.topic("orders", num_partitions=1)
     result = kill(cluster, "--leader-of orders-0 --restart-after 2s --check")
-    verdict, counts = result.stdout.splitlines()
+    verdict, other_topics, counts = result.stdout.splitlines()
     pattern = r"✓ nothing lost in topic load: ([\d,]+) records through 1 kill; writers .*"
     match = re.fullmatch(pattern, verdict)
     assert match is not None, result.stdout
     assert int(match[1].replace(",", "")) > 2_000, "it has written while the broker was down"
     assert (result.returncode, counts) == (0, COUNTS)
+    assert other_topics == "no other topic had more than an ordinary failover"
     assert re.search(r"new leaders.*orders-0", result.stderr)
     assert "only its own topic, load" in result.stderr
     assert orders.records() == []
