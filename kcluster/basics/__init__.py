@@ -5,6 +5,7 @@ process_ids    ids of the brokers and the other processes
 restart_kind   says how the previous process of a broker has ended
 entry_names    the names of our entries in a cluster's directory
 addresses      formats hosts and ports, and names the loopback interface
+subnets        parses subnets, and finds those of an address
 group_members  names the members of groups for users
 wording        puts counts, lists and durations into English
 limits         bounds of queues, buffers and messages

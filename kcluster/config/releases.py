@@ -37,6 +37,10 @@ HAS_STATIC_STREAMS_MEMBERS: Final = (4, 4)
 """From this release on, the heartbeat of a streams group may have an instance id, task offsets and
 warm-up tasks (`GroupCoordinatorService`)."""
 
+HAS_SUBNET_ACLS: Final = (4, 4)
+"""From this release on, the host of an ACL may be a subnet (KIP-1276). Earlier releases store any
+host, and a subnet matches no client."""
+
 
 def is_before(release: Release | None, change: Release) -> bool:
     """Whether the cluster imitates a Kafka release older than `change`. False without

@@ -10,6 +10,7 @@ import pytest
 from kcluster.basics.limits import LIMITS
 from kcluster.cli.commands import acl, acl_rules
 from kcluster.cli.commands.acl_rules import AclOptions, parse_principal, parse_resource
+from kcluster.config.settings import Settings
 from kcluster.core.controller.apis import create_acls
 from kcluster.errors import UsageError
 from kcluster.wire.acl import Acl, AclFilter, Operation, Pattern, Permission, Resource
@@ -101,6 +102,7 @@ def test_a_resource_is_a_topic_unless_its_type_is_named() -> None:
         ({"topics": ["ord*"], "allowed": ["u"]}, "no topic has a name like 'ord"),
         ({"topics": ["a,b"], "allowed": ["u"]}, "no topic has a name like 'a,b'"),
         ({"topics": ["a"], "allowed": ["u"], "allowed_hosts": ["localhost"]}, "no.* IP address"),
+        ({"topics": ["a"], "denied": ["u"], "denied_hosts": ["10.0.0.0/33"]}, "not a subnet"),
     ],
 )
 def test_what_is_missing_or_wrong_is_named(fields: dict[str, Any], message: str) -> None:
@@ -114,7 +116,9 @@ def test_what_is_missing_or_wrong_is_named(fields: dict[str, Any], message: str)
 def test_a_cluster_with_the_most_acls_suggests_to_remove_some(
     user: str, count: int, command: str
 ) -> None:
-    context: Any = SimpleNamespace(image=SimpleNamespace(acls=set(range(count))))
+    context: Any = SimpleNamespace(
+        image=SimpleNamespace(acls=set(range(count))), settings=Settings()
+    )
 
     def do(operation: Any) -> Any:
         with pytest.raises(StopIteration) as end:

@@ -49,6 +49,7 @@ MISTAKES = [
     ('[[acls]]\nuser = "a"\noperations = ["read"]', 1, "exactly one of"),
     ('[[acls]]\nuser = "a"\ngroup = "a"\noperations = [\n"write",\n]', 4, "not an operation"),
     ('[[acls]]\nuser = "a"\noperations = ["all"]\ntopic = "a"\nhost = "pc"', 5, "IP address"),
+    ('[[acls]]\nuser = "a"\noperations = ["all"]\ntopic = "a"\nhost = "::/129"', 5, "not a subnet"),
     ('[[acls]]\nuser = "a"\noperations = ["all"]\ntopic = "*.a"', 4, "only end a name"),
     ('[[quotas]]\nuser = "a"\nrequest_percentage = 1\n[[quotas]]\nuser = "b"', 4, "incomplete"),
     ('[[schemas]]\nsubject = "b"', 1, "either path"),
@@ -101,6 +102,12 @@ def test_a_file_that_only_resembles_lines_of_records_is_refused(content: str, sa
     Path("a.json").write_text(content)
     with pytest.raises(UsageError, match=said):
         Project(written('[topics.a]\nrecords = "a.json"'))
+
+
+def test_the_host_of_an_acl_may_be_a_subnet() -> None:
+    text = '[[acls]]\nuser = "a"\noperations = ["all"]\ntopic = "a"\nhost = "10.0.0.0/8"'
+    [[acl]] = Project(written(text)).acls
+    assert acl.host == "10.0.0.0/8"
 
 
 def test_an_acl_has_prefixes_hosts_and_denials() -> None:

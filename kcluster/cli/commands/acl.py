@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Annotated, Any
 
 import typer
 
 from kcluster.basics.limits import LIMITS
+from kcluster.basics.subnets import parse_subnet
 from kcluster.basics.wording import printable
 from kcluster.cli.commands import acl_rules
 from kcluster.cli.commands.acl_rules import AclOptions, option_spelling
@@ -32,6 +33,7 @@ from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import traits
 from kcluster.client.admin import Admin
 from kcluster.client_core.security_operations import try_create_acls
+from kcluster.config.releases import HAS_SUBNET_ACLS, LIKE_KAFKA, is_before, parse_release
 from kcluster.core.metadata.acls import Acls, AclSubject, AuthorizationResult, Authorizer
 from kcluster.errors import ApiError, ErrorCode, InvalidInput
 from kcluster.wire.acl import (
@@ -94,10 +96,10 @@ Denied = Annotated[
     Names, _repeatable_option("--deny-principal User:NAME", "User to deny; User:* for all.")
 ]
 AllowedHosts = Annotated[
-    Names, _repeatable_option("--allow-host ADDRESS", "Allow it only from this address.")
+    Names, _repeatable_option("--allow-host ADDRESS", "Allow it only from this address or subnet.")
 ]
 DeniedHosts = Annotated[
-    Names, _repeatable_option("--deny-host ADDRESS", "Deny it only from this address.")
+    Names, _repeatable_option("--deny-host ADDRESS", "Deny it only from this address or subnet.")
 ]
 Operations = Annotated[
     Names,
@@ -177,9 +179,23 @@ def add(
         rules = acl_rules.producer_acls(acl_options, is_idempotent=idempotent) if producer else []
         rules += acl_rules.consumer_acls(acl_options) if consumer else []
     with open_admin(cluster, bootstrap) as admin:
+        # The new ACLs may take this user's permission to read the broker's settings.
+        warnings = _subnet_warnings(admin, rules) + acl_rules.host_warnings(rules)
         _create_acls(admin, list(dict.fromkeys(rules)), cluster_hint_options(cluster, bootstrap))
-    for warning in acl_rules.host_warnings(rules):
+    for warning in warnings:
         output.note(f"warning: {warning}")
+
+
+def _subnet_warnings(admin: Admin, rules: Sequence[Acl]) -> list[str]:
+    """Return a warning for each subnet in these ACLs if the imitated release matches no subnets."""
+    subnets = [host for host in dict.fromkeys(rule.host for rule in rules) if parse_subnet(host)]
+    release = _broker_settings(admin).get(LIKE_KAFKA, "") if subnets else ""
+    if not is_before(parse_release(release), HAS_SUBNET_ACLS):
+        return []
+    return [
+        f"in Kafka {release}, an ACL for the subnet {host} never applies: subnets need Kafka 4.4"
+        for host in subnets
+    ]
 
 
 def _create_acls(admin: Admin, rules: Sequence[Acl], hint_options: str) -> None:
@@ -306,9 +322,7 @@ def why(
     kcluster acl why alice write orders
     """
     user = acl_rules.parse_principal(who).removeprefix(USER_PREFIX)
-    acl_subject = AclSubject(
-        user, acl_rules.normalize_address(host, "--host") if ":" in host else host
-    )
+    address = acl_rules.normalize_address(host, "--host") if ":" in host else host
     acl_operation = acl_rules.parse_operation(operation)
     kind, name = acl_rules.parse_resource(resource)
     at = cluster_hint_options(cluster, bootstrap)
@@ -316,8 +330,9 @@ def why(
     with open_admin(cluster, bootstrap) as admin:
         for acl in _describe_acls(admin, AclFilter(kind), at):
             acls.add(acl)
-        authorizer = _load_authorizer(admin)
-    verdict = authorizer.authorize(acls, acl_subject, acl_operation, kind, name)
+        settings = _broker_settings(admin)
+    acl_subject = AclSubject(user, address, parse_release(settings.get(LIKE_KAFKA, "")))
+    verdict = _authorizer_with(settings).authorize(acls, acl_subject, acl_operation, kind, name)
     reason = _explain_decision(verdict, acl_subject)
     may = "may" if verdict.is_allowed else "may not"
     subject = "the cluster" if kind == Resource.CLUSTER else f"{option_spelling(kind)} {name}"
@@ -327,20 +342,20 @@ def why(
     display(output_format, view, allowed=verdict.is_allowed, acl=deciding, reason=reason)
 
 
-def _load_authorizer(admin: Admin) -> Authorizer:
-    """Return an authorizer with the settings of a broker.
-
-    It has the default settings if this user may not read the broker's settings.
-    """
-    values = {}
+def _broker_settings(admin: Admin) -> dict[str, str]:
+    """Return the settings of a broker, or none if this user may not read them."""
     try:
         configs = admin.configs(str(admin.broker_ids()[0]), "broker")
-        values = {config.name: config.value for config in configs}
     except ApiError as error:
         if error.code is not ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
             raise
-    allows_everyone = values.get("allow.everyone.if.no.acl.found") or ""
-    return Authorizer(values.get("super.users") or "", allows_everyone.lower() == "true")
+        return {}
+    return {config.name: config.value or "" for config in configs}
+
+
+def _authorizer_with(settings: Mapping[str, str]) -> Authorizer:
+    allows_everyone = settings.get("allow.everyone.if.no.acl.found", "")
+    return Authorizer(settings.get("super.users", ""), allows_everyone.lower() == "true")
 
 
 def _explain_decision(verdict: AuthorizationResult, acl_subject: AclSubject) -> str:

@@ -12,6 +12,7 @@ import msgspec
 
 from kcluster.basics.addresses import format_ip_like_java
 from kcluster.basics.command_hints import shell_quote
+from kcluster.basics.subnets import SUBNET_NOTATION, is_malformed_subnet, parse_subnet
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.wire.acl import (
@@ -169,9 +170,19 @@ def _check_topics_and_hosts(options: AclOptions) -> None:
             "a name has letters, digits, '.', '_' and '-', and a literal '*' stands for all topics",
             hint,
         )
-    for host in (*options.allowed_hosts, *options.denied_hosts):
-        if host.strip() != EVERYTHING:
-            normalize_address(host, "--allow-host")
+    sides = ("--allow-host", options.allowed_hosts), ("--deny-host", options.denied_hosts)
+    for option, hosts in sides:
+        for host in hosts:
+            _check_host(host, option)
+
+
+def _check_host(text: str, option: str) -> None:
+    host = text.strip()
+    if is_malformed_subnet(host):
+        what = f"{text!r} is not a subnet"
+        raise _input_error(what, SUBNET_NOTATION, f"{option} 127.0.0.0/8").about(text)
+    if host != EVERYTHING and not parse_subnet(host):
+        normalize_address(text, option)
 
 
 def normalize_address(text: str, option: str) -> str:
@@ -190,7 +201,7 @@ def host_warnings(rules: Iterable[Acl]) -> list[str]:
         f"in Apache Kafka, an ACL for the host {host} never applies:"
         f" write {format_ip_like_java(host)}"
         for host in dict.fromkeys(rule.host for rule in rules)
-        if format_ip_like_java(host) != host.partition("%")[0]
+        if not parse_subnet(host) and format_ip_like_java(host) != host.partition("%")[0]
     ]
 
 

@@ -13,6 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kcluster.basics.command_hints import COMMANDS, PROJECT_TABLES
+from kcluster.basics.subnets import SUBNET_NOTATION, is_malformed_subnet, parse_subnet
 from kcluster.basics.wording import pluralize, similar_names
 from kcluster.cluster.project import tables as t
 from kcluster.cluster.security import RESOURCES, acl_for
@@ -271,9 +272,12 @@ class Project:
         why = f"it needs exactly one of {', '.join(RESOURCES)}"
         self._require(len(named) == 1, ["acls", index], "the ACL has no clear resource", why)
         [(kind, name)] = named.items()
+        keys = "acls", index, "host"
+        is_malformed = is_malformed_subnet(table.host)
+        self._require(not is_malformed, keys, "host is not a subnet", SUBNET_NOTATION)
         why = "brokers know the address of a client, and not the name of its host"
-        is_host = table.host == EVERYTHING or _is_ip_address(table.host)
-        self._require(is_host, ["acls", index, "host"], "host is not an IP address", why)
+        is_host = table.host == EVERYTHING or parse_subnet(table.host) or _is_ip_address(table.host)
+        self._require(is_host, keys, "host is not an IP address", why)
         if kind == "topic" and name != EVERYTHING:
             is_name = not topic_name_problem(name.removesuffix("*"))
             why = "* can only end a name"

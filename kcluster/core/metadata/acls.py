@@ -16,12 +16,15 @@ from __future__ import annotations
 
 import functools
 import itertools
+from collections import Counter
 from collections.abc import Iterable, Iterator
-from typing import Final
+from typing import Final, TypeVar
 
 import msgspec
 
 from kcluster.basics.addresses import format_ip_like_java
+from kcluster.basics.subnets import Subnet, parse_subnet, subnet_of
+from kcluster.config.releases import HAS_SUBNET_ACLS, Release, is_before
 from kcluster.wire.acl import (
     EVERYBODY,
     EVERYTHING,
@@ -56,31 +59,43 @@ class AclSubject(msgspec.Struct, frozen=True):
     user: str
     host: str
     """The client's IP address, as Python writes it."""
+    like_kafka: Release | None = None
+    """The release that the cluster imitates. It decides whether subnets match the client."""
 
     def matches_acl(self, acl: Acl) -> bool:
         """Whether an ACL's principal and host apply to this client.
 
         Kafka compares hosts as strings, with Java's notation of the address. Here Python's notation
-        matches too, and a deny matches in every notation.
+        matches too, and a deny matches in every notation. A subnet matches each of its addresses.
         """
-        return _grantee_of(acl) in _grantees_matching(self)
+        principal, host = _grantee_of(acl)
+        lengths = (host.prefix_length,) if isinstance(host, Subnet) else ()
+        return (principal, host) in _grantees_matching(self, lengths)
 
 
-_Grantee = tuple[str, str]
-"""The principal and the host that an ACL is about."""
+_Grantee = tuple[str, str | Subnet]
+"""The principal and the host or subnet that an ACL is about."""
 
 _ResourceKey = tuple[Resource, Pattern, str]
 
+_Key = TypeVar("_Key")
+
 
 def _grantee_of(acl: Acl) -> _Grantee:
+    if "/" in acl.host:
+        # An old directory may have a malformed subnet, which matches no client.
+        return acl.principal, parse_subnet(acl.host) or acl.host
     host = format_ip_like_java(acl.host) if acl.permission == Permission.DENY else acl.host
     return acl.principal, host
 
 
 @functools.lru_cache(maxsize=1024)
-def _grantees_matching(subject: AclSubject) -> frozenset[_Grantee]:
+def _grantees_matching(subject: AclSubject, subnet_lengths: tuple[int, ...]) -> frozenset[_Grantee]:
+    """Return the grantees that match a client, including its subnets with these prefix lengths."""
     principals = EVERYBODY, USER_PREFIX + subject.user
-    hosts = EVERYTHING, subject.host, format_ip_like_java(subject.host)
+    hosts: list[str | Subnet] = [EVERYTHING, subject.host, format_ip_like_java(subject.host)]
+    if not is_before(subject.like_kafka, HAS_SUBNET_ACLS):
+        hosts += filter(None, (subnet_of(subject.host, length) for length in subnet_lengths))
     return frozenset(itertools.product(principals, hosts))
 
 
@@ -110,6 +125,8 @@ class Acls:
         """The ACLs with each name, principal and host, by the field and its value."""
         self._prefix_sizes: dict[Resource, dict[int, int]] = {}
         """How many ACLs there are for prefixes of each length."""
+        self._subnet_lengths: Counter[int] = Counter()
+        """How many ACLs there are for subnets with each prefix length."""
         self.changes = 0
         """A counter that rises with each change of the ACLs."""
 
@@ -134,6 +151,8 @@ class Acls:
         if acl.pattern == Pattern.PREFIXED:
             sizes = self._prefix_sizes.setdefault(acl.resource, {})
             sizes[len(acl.name)] = sizes.get(len(acl.name), 0) + 1
+        if subnet := parse_subnet(acl.host):
+            self._subnet_lengths[subnet.prefix_length] += 1
 
     def remove(self, acl: Acl) -> None:
         if acl not in self._all:
@@ -151,6 +170,10 @@ class Acls:
             sizes[len(acl.name)] -= 1
             if not sizes[len(acl.name)]:
                 del sizes[len(acl.name)]
+        if subnet := parse_subnet(acl.host):
+            self._subnet_lengths[subnet.prefix_length] -= 1
+            if not self._subnet_lengths[subnet.prefix_length]:
+                del self._subnet_lengths[subnet.prefix_length]
 
     def matching(
         self, acl_filter: AclFilter | None = None, *, asked: AclFilter | None = None
@@ -188,7 +211,7 @@ class Acls:
 
     def for_subject(self, subject: AclSubject, resource: Resource, name: str) -> list[Acl]:
         """Return those of `for_resource` that also apply to a client, in the same order."""
-        grantees = _grantees_matching(subject)
+        grantees = _grantees_matching(subject, tuple(self._subnet_lengths))
         acls: list[Acl] = []
         for by_grantee in self._tables_for(resource, name):
             found = [acl for grantee in grantees for acl in by_grantee.get(grantee, ())]
@@ -212,9 +235,7 @@ class Acls:
 
 
 def _remove_from_index(
-    index: dict[tuple[str, str], list[Acl]] | dict[tuple[str, str], set[Acl]],
-    key: tuple[str, str],
-    acl: Acl,
+    index: dict[_Key, list[Acl]] | dict[_Key, set[Acl]], key: _Key, acl: Acl
 ) -> None:
     index[key].remove(acl)
     if not index[key]:

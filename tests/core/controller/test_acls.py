@@ -104,3 +104,23 @@ def test_no_more_acls_are_kept_than_the_bound(
 
     monkeypatch.setattr(create_acls, "LIMITS", type(LIMITS)(acls=2))
     assert create(playbook, *map(creation, "abcb")) == [0, 0, ErrorCode.INVALID_REQUEST, 0]
+
+
+MALFORMED_SUBNETS = [
+    *("10.0.0.0/33", "10.0.0.256/24", "10.0.0.0/", "10.0.0.0/-1", "10.0.0.0/255.0.0.0", "10.0/8"),
+    *("/8", "10.0.0.0/8/8", "example.com/test", "2001:db8::/129", "::ffff:10.0.0.0/24", ":::/8"),
+]
+
+
+@pytest.mark.parametrize(("release", "is_refused"), [("", True), ("4.4", True), ("4.3", False)])
+def test_malformed_subnets_are_refused_from_kafka_4_4(release: str, is_refused: bool) -> None:
+    playbook = Playbook(like_kafka=release)
+    playbook.join(1, 2, 3)
+    for host in MALFORMED_SUBNETS:
+        expected = ErrorCode.INVALID_REQUEST if is_refused else 0
+        assert create(playbook, creation(host=host)) == [expected], host
+    for host in ("10.1.2.3/8", "2001:db8::/32", "localhost", ""):
+        assert create(playbook, creation(host=host)) == [0], host
+    acls = set(playbook.image.acls)
+    assert set(Playbook(disk=playbook.disk, incarnation=2).image.acls) == acls
+    assert len(delete(playbook)) == len(acls)

@@ -273,3 +273,40 @@ def test_a_deny_applies_in_every_notation_of_an_address(
     assert subject.matches_acl(acl(host=host)) == is_allowed
     assert subject.matches_acl(acl(host=host, denies=True))
     assert not AclSubject("alice", "::2").matches_acl(acl(host=host, denies=True))
+
+
+@pytest.mark.parametrize(
+    ("subnet", "inside", "outside"),
+    [
+        ("10.0.0.0/24", ["10.0.0.0", "10.0.0.255", "::ffff:10.0.0.1"], ["10.0.1.0", "::a00:1", ""]),
+        ("10.0.0.200/25", ["10.0.0.128"], ["10.0.0.127"]),
+        ("010.0.0.1/32", ["10.0.0.1"], ["8.0.0.1", "10.0.0.2"]),
+        ("0.0.0.0/0", ["127.0.0.1", "255.255.255.255"], ["::1"]),
+        ("::/0", ["::1"], ["127.0.0.1", "::ffff:127.0.0.1"]),
+        ("2001:DB8::1/32", ["2001:db8:ffff::"], ["2001:db9::", "32.1.13.184"]),
+        ("fe80::/10", ["fe80::1%eth0"], ["fec0::1"]),
+        ("::1/128", ["::1", "0:0:0:0:0:0:0:1"], ["::2", "0.0.0.1"]),
+        ("10.0.0.0/33", [], ["10.0.0.0"]),
+        ("::1%1/129", [], ["::1"]),
+    ],
+)
+def test_a_subnet_matches_its_addresses(subnet: str, inside: list[str], outside: list[str]) -> None:
+    allow = acl(host=subnet)
+    deny = acl(host=subnet, denies=True)
+    for address in (*inside, *outside):
+        subject = AclSubject("alice", address)
+        assert decide(allow, subject=subject).is_allowed == (address in inside)
+        assert decide(acl(), deny, subject=subject).is_allowed == (address in outside)
+        allows_any = Authorizer("", False).allows_any(kept([allow]), subject, READ, Resource.TOPIC)
+        assert allows_any == (address in inside)
+
+
+def test_a_subnet_applies_until_its_own_acl_is_removed() -> None:
+    rules = [acl(host="10.0.0.0/8"), acl(host="10.1.2.3/8"), acl(host="11.0.0.0/8")]
+    acls = kept(rules)
+    authorizer = Authorizer("", False)
+    allowed = []
+    for rule in rules:
+        allowed.append(authorizer.allows(acls, ALICE, READ, Resource.TOPIC, "orders"))
+        acls.remove(rule)
+    assert allowed == [True, True, False]

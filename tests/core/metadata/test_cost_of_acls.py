@@ -40,11 +40,15 @@ def for_host(number: int) -> Acl:
     return acl(host=f"10.0.0.{number}")
 
 
+def for_subnet(number: int) -> Acl:
+    return acl(host=f"10.0.{number}.0/24")
+
+
 def for_topic(number: int) -> Acl:
     return acl(name=f"t{number}")
 
 
-@pytest.mark.parametrize("rule", [for_user, for_host])
+@pytest.mark.parametrize("rule", [for_user, for_host, for_subnet])
 def test_a_decision_does_not_read_the_acls_of_other_clients(rule: Callable[[int], Acl]) -> None:
     def cost(count: int) -> int:
         acls = acls_of(list(map(rule, range(count))))

@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException
+from confluent_kafka import Producer as LibrdkafkaProducer
 from confluent_kafka.admin import (
     AclBinding,
     AclBindingFilter,
@@ -20,6 +21,7 @@ from confluent_kafka.admin import (
     ResourceType,
 )
 
+from kcluster import Cluster
 from kcluster import client as k
 from kcluster.client import ApiError, AsyncProducer, ErrorCode, Producer
 from tests.support.commands import kcluster
@@ -137,6 +139,26 @@ def test_acls_are_listed_explained_and_removed(guarded: LiveCluster) -> None:
     assert "super user" in acl("why", "admin", "alter", "cluster")
     acl("rm", "--topic", "orders", "--resource-pattern-type", "match")
     assert json.loads(acl("ls", "-o", "json"))["acls"] == []
+
+
+@pytest.mark.parametrize(("release", "applies"), [("4.4", True), ("4.3", False)])
+def test_a_deny_for_a_subnet_applies_from_kafka_4_4(
+    live_home: Any, release: str, applies: bool
+) -> None:
+    with Cluster(brokers=1, acls=True, like_kafka=release) as cluster:
+        at = "-c", cluster.name
+        ok("topic", "create", "orders", *at)
+        ok("acl", "add", "--allow-principal", ME, "--topic", "orders", *at)
+        deny = "--deny-principal", ME, "--deny-host", "127.0.0.0/24", "--operation", "write"
+        added = kcluster("acl", "add", *deny, "--topic", "orders", *at)
+        assert ("never applies" in added.stderr) != applies
+        assert ("may not" in ok("acl", "why", ME, "write", "orders", *at)) == applies
+        errors = []
+        producer = LibrdkafkaProducer({"bootstrap.servers": cluster.bootstrap})
+        producer.produce("orders", b"x", on_delivery=lambda error, _: errors.append(error))
+        producer.flush(60)
+        expected = KafkaError.TOPIC_AUTHORIZATION_FAILED if applies else None
+        assert [error and error.code() for error in errors] == [expected]
 
 
 def test_librdkafka_manages_acls_with_the_right_to(guarded: LiveCluster) -> None:

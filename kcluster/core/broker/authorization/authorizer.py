@@ -177,7 +177,9 @@ class RequestAuthorizer:
         return authorize_topic
 
     def _client_authorization(self, connection: Connection) -> ClientAuthorization:
-        subject = AclSubject(connection.user, connection.origin.client)
+        subject = AclSubject(
+            connection.user, connection.origin.client, self._state.settings.like_kafka
+        )
         return ClientAuthorization(self._state, self._authorizer, subject)
 
     def _visible_topics(self, client: ClientAuthorization) -> list[TopicRequest]:

@@ -2,12 +2,15 @@
 
 Each ACL has its own result. Creating an ACL that exists changes nothing. The checks follow
 Kafka's `AclApis` and `AclControlManager`, and in addition a principal needs a type. Kafka accepts a
-principal without a type, and fails later, when it uses that ACL.
+principal without a type, and fails later, when it uses that ACL. Unlike Kafka 4.4, kcluster accepts
+an empty host.
 """
 
 from __future__ import annotations
 
 from kcluster.basics.limits import LIMITS
+from kcluster.basics.subnets import SUBNET_NOTATION, is_malformed_subnet
+from kcluster.config.releases import HAS_SUBNET_ACLS, Release, is_before
 from kcluster.core.controller.decision import catch_api_error_into, invalid_request
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
@@ -27,7 +30,7 @@ def decide(
     for creation in request.creations:
         result = AclCreationResult(error_message=None)
         with catch_api_error_into(result):
-            _create_acl(context, _validate_acl(creation))
+            _create_acl(context, _validate_acl(creation, context.settings.like_kafka))
         results.append(result)
     return CreateAclsResponse(results=results)
 
@@ -40,7 +43,7 @@ def _create_acl(context: DecisionContext, acl: Acl) -> None:
     context.decision.add(r.AclCreated(acl))
 
 
-def _validate_acl(creation: AclCreation) -> Acl:
+def _validate_acl(creation: AclCreation, release: Release | None) -> Acl:
     try:
         acl = acl_from_request(creation)
     except ValueError as error:
@@ -55,4 +58,6 @@ def _validate_acl(creation: AclCreation) -> Acl:
         )
     if max(map(len, (acl.name, acl.principal, acl.host))) > LIMITS.acl_characters:
         raise invalid_request(f"Names in an ACL have at most {LIMITS.acl_characters} characters.")
+    if is_malformed_subnet(acl.host) and not is_before(release, HAS_SUBNET_ACLS):
+        raise invalid_request(f"Invalid CIDR notation '{acl.host}': {SUBNET_NOTATION}.")
     return acl
