@@ -28,7 +28,11 @@ from kcluster.core import traces
 from kcluster.core.coordinators.groups import rebalance
 from kcluster.core.coordinators.groups import records as classic_records
 from kcluster.core.coordinators.groups.consumer import deadlines
-from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, DeadlineKind
+from kcluster.core.coordinators.groups.consumer.group import (
+    ConsumerGroup,
+    DeadlineKind,
+    metadata_hash,
+)
 from kcluster.core.coordinators.groups.consumer.group_update import GroupUpdate
 from kcluster.core.coordinators.groups.consumer.member import (
     ClassicMetadata,
@@ -138,13 +142,39 @@ def _upgrade_members(update: GroupUpdate, classic: ClassicGroup, turn: Turn) -> 
         problem = f"the metadata of a member cannot be decoded: {error}"
         raise _upgrade_error(classic, problem) from None
     generation = classic.generation
+    # With the hash of its topics, the group keeps its assignment, so a static member can change its
+    # protocol without a rebalance (KAFKA-18687). With 0, it computes a new assignment at once.
+    topics = {topic for member in converted for topic in member.topics}
+    # A member without an assignment may still have partitions that it owned before the rebalance.
+    is_stable = classic.state is ClassicGroupState.STABLE and all(
+        decode_assignment(old.assignment) or not new.assigned
+        for old, new in zip(members, converted, strict=True)
+    )
+    keeps_assignment = is_stable and _is_fully_assigned(converted, topics, image)
+    hashed = metadata_hash(topics, image) if keeps_assignment else 0
     update.add_records(
         *(member_entry(group.id, member) for member in converted),
-        epoch_entry(update.table, group, generation, 0),
+        epoch_entry(update.table, group, generation, hashed),
         *(target_entry(group.id, member.id, member.assigned) for member in converted),
         target_epoch_entry(group.id, generation, turn.wall_ms),
         *(assignment_entry(group.id, member) for member in converted),
     )
+
+
+def _is_fully_assigned(
+    members: Iterable[ConsumerMember], topics: Set[str], image: ClusterImage
+) -> bool:
+    """Whether the members have exactly the partitions of `topics`, each of a topic that it
+    subscribes to. The leader of a classic group may not have noticed new partitions yet."""
+    assigned: set[TopicIdPartition] = set()
+    for member in members:
+        if not {image.topic_names[id] for id, _ in member.assigned}.issubset(member.topics):
+            return False
+        assigned.update(member.assigned)
+    existing = (image.topics[name] for name in topics if name in image.topics)
+    return assigned == {
+        (topic.id, index) for topic in existing for index in range(len(topic.partitions))
+    }
 
 
 def _to_consumer_member(

@@ -172,7 +172,9 @@ def update_and_reconcile(
         previous_assignor = group.preferred_assignor(supported)
         update.add_records(member_entry(group.id, updated))
         assignor = group.preferred_assignor(supported)
-        if is_new or updated.topics != before.topics or updated.pattern != before.pattern:
+        # librdkafka sends an empty pattern where Java and classic members have none.
+        has_other_pattern = (updated.pattern or None) != (before.pattern or None)
+        if is_new or updated.topics != before.topics or has_other_pattern:
             has_changed = True
             cause = f"{updated.id} joined" if is_new else f"{updated.id} subscribes to other topics"
             update.then.append(partial(trace_subscription, group, updated, is_new=is_new))

@@ -4,10 +4,17 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from kcluster.basics.partitions import TopicPartition
 from kcluster.errors import ErrorCode
 from kcluster.wire.consumer_protocol import Subscription, encode_assignment, encode_subscription
-from tests.support.core.coordinators.groups.consumer.playbook import Beaten, ConsumerStory, Heart
+from tests.support.core.coordinators.groups.consumer.playbook import (
+    Beaten,
+    ConsumerStory,
+    Heart,
+    Topics,
+)
 from tests.support.core.coordinators.groups.playbook import (
     Beat,
     Commit,
@@ -262,11 +269,71 @@ def test_a_static_member_goes_from_one_protocol_to_the_other() -> None:
         >> Sync("c", {"c": encoded_assignment(0, 1, 2, 3)})
         << Synced("c", encoded_assignment(0, 1, 2, 3))
     )
-    story >> Heart("a", instance="i") << Beaten("a", 2, {"orders": [0, 1, 2, 3]})
+    story >> Heart("a", instance="i") << Beaten("a", 1, {"orders": [0, 1, 2, 3]})
     assert list(story.consumer_group.members) == ["a"]
-    story >> Heart("b") << Beaten("b", 3, {})
-    story >> Heart("a") << Beaten("a", 2, {"orders": [0, 1]})
+    story >> Heart("b") << Beaten("b", 2, {})
+    story >> Heart("a") << Beaten("a", 1, {"orders": [0, 1]})
     story.check_owners()
+
+
+def uneven_static_members() -> ConsumerStory:
+    """c has partitions 0 to 2, and d has 3, in generation 2. Their instance ids are i and j."""
+    story = ConsumerStory()
+    story >> Join("c", instance="i", version=5) << Joined("c", 1, leads="c")
+    story >> Join("d", instance="j", version=5)
+    story >> Join("c", instance="i", version=5)
+    story.forget()
+    story >> Sync("c", {"c": encoded_assignment(0, 1, 2), "d": encoded_assignment(3)})
+    story.forget()
+    story >> Sync("d") << Synced("d", encoded_assignment(3))
+    return story
+
+
+@pytest.mark.parametrize("pattern", [None, ""], ids=["Java", "librdkafka"])
+def test_a_static_member_changes_its_protocol_without_a_rebalance(pattern: str | None) -> None:
+    story = uneven_static_members()
+    restart = Heart("a", instance="j", topics=["orders"], pattern=pattern)
+    story >> restart << Beaten("a", 2, {"orders": [3]})
+    story >> Beat("c") << Ok("c")
+    story >> FailOver()
+    story >> Heart("a") << Beaten("a", 2)
+    story >> Beat("c") << Ok("c")
+    story >> Topics({"orders": 6})
+    story >> Heart("a") << Beaten("a", 3, {"orders": [3, 4, 5]})
+
+
+def test_a_static_member_with_an_empty_pattern_becomes_classic_without_a_rebalance() -> None:
+    story = uneven_static_members()
+    story >> Heart("a", instance="j", topics=["orders"], pattern="")
+    story.forget()
+    story >> Heart("a", epoch=-2) << Beaten("a", -2)
+    story >> Join("e", instance="j", version=5) << Joined("e", 2)
+    story >> Sync("e") << Synced("e", encoded_assignment(3))
+    story >> Beat("c") << Ok("c")
+
+
+def test_an_upgrade_assigns_partitions_that_the_classic_group_has_not_noticed() -> None:
+    story = uneven_static_members()
+    story >> Topics({"orders": 6})
+    story >> Heart("a", instance="j") << Beaten("a", 3, {"orders": [3, 4, 5]})
+
+
+def test_an_upgrade_does_not_leave_partitions_with_their_former_owner() -> None:
+    story = ConsumerStory()
+    story >> Join("c", instance="i", version=5) << Joined("c", 1, leads="c")
+    story >> Join("d", instance="j", version=5)
+    story >> Join("c", instance="i", version=5, metadata=owning(0, 1, 2, 3))
+    story.forget()
+    story >> Sync("c", {"c": encoded_assignment(), "d": encoded_assignment(0, 1, 2, 3)})
+    story.forget()
+    story >> Heart("a", instance="j") << Beaten("a", 3, {})
+
+
+def test_an_upgrade_completes_the_rebalance_of_the_classic_group() -> None:
+    story = uneven_static_members()
+    story >> Join("c", instance="i", version=5, topics=["orders", "clicks"])
+    story >> Heart("a", instance="j")
+    assert story.consumer_group.epoch == 3
 
 
 def test_the_last_static_member_of_the_consumer_protocol_comes_back_as_a_classic_one() -> None:
