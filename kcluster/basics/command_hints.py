@@ -245,9 +245,11 @@ def _option_at(arguments: Sequence[str], index: int, *, has_value: bool) -> tupl
 
 
 def remember_cluster_option(target: tuple[str, ...], *, has_file: bool) -> None:
-    """Store the option -c or -b with its value, and whether the command has a properties file."""
+    """Store the option -c or -b with its value, and whether the command has a properties file.
+
+    A value that begins with a dash is the next option, which Click took for the missing value."""
     global _target, _has_file  # noqa: PLW0603 - the options of the one command that runs
-    _target = target
+    _target = () if target and target[-1].startswith("-") else target
     _has_file = has_file
 
 

@@ -134,7 +134,7 @@ def _refuse_line(error: UsageError, arguments: list[str]) -> int:
     """Print why a line of kcluster's own commands is refused, and return the exit code."""
     from kcluster.cli.framework import help_examples, output, suggest
 
-    error = suggest.stop_signal_error(arguments) or error
+    error = suggest.stop_signal_error(arguments) or suggest.acl_cluster_error(arguments) or error
     output.print_error(error, help_examples.examples_for_hint(error.hint, arguments))
     return error.exit_code
 

@@ -397,6 +397,26 @@ def stop_signal_error(arguments: Sequence[str]) -> UsageError | None:
     return _error_with_suggestion("kill-broker does not send the signal STOP", why, line)
 
 
+def acl_cluster_error(arguments: Sequence[str]) -> UsageError | None:
+    """Return the error for an `acl` command with `--cluster` but no name, or None for any other
+    line. In kafka-acls, that option stands for the cluster as a resource."""
+    if list(arguments[:1]) != ["acl"]:
+        return None
+    commands = CommandTree(command_loader.cached_commands("acl"))
+    command, name, rest = commands.find(list(arguments))
+    if "--kafka-cluster" not in options_by_flag(command):
+        return None
+    words: Words = []
+    for part in split_line(command, rest):
+        lacks_name = part.words[0] == "--cluster" and (part.value is None or part.value[:1] == "-")
+        words += ["--kafka-cluster", *part.words[1:]] if lacks_name else part.words
+    if words == rest:
+        return None
+    why = "for the cluster as the resource of an ACL, as in kafka-acls, use --kafka-cluster"
+    line = commands.corrected_or_help(name, words)
+    return _error_with_suggestion("--cluster needs the name of a cluster", why, line)
+
+
 def misused_c_option_error(arguments: Sequence[str], value: str) -> UsageError:
     """Return the error for `-c retention.ms=1000`, because -c sets a config in rpk."""
     line: Words = []

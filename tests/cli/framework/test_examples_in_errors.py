@@ -83,3 +83,29 @@ def test_a_wrong_config_file_gets_no_examples(
 ) -> None:
     Path("kcluster.toml").write_text("clutser = 'shop'")
     assert printed_examples(line, capsys) == []
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "acl add --cluster --deny-principal User:test --operation Create",
+        "acl add --allow-principal User:test --cluster --operation Create -c shop",
+        "acl add --allow-principal User:test --operation Create --cluster",
+        "acl rm --cluster --allow-principal User:test",
+        "acl ls --cluster",
+    ],
+)
+def test_the_cluster_option_of_kafka_acls_is_corrected(
+    parse: Parse, line: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main.run(line.split()) == 2
+    corrected = line.replace("--cluster", "--kafka-cluster")
+    assert capsys.readouterr().err.endswith(f"try: kcluster {corrected}\n")
+    assert parse(corrected) is not None
+
+
+def test_no_example_has_an_option_as_the_name_of_its_cluster(
+    parse: Parse, capsys: pytest.CaptureFixture[str]
+) -> None:
+    examples = printed_examples("acl add --cluster --operation Create", capsys)
+    assert examples == list(examples_of(COMMANDS["acl add"]))
