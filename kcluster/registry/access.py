@@ -102,7 +102,8 @@ class RegistryAccessControl:
             user = self._user_from_certificate(connection)
         if security.has_acls:
             operation = Operation.WRITE if is_write else Operation.READ
-            self._authorize(AclSubject(user, _client_host(connection)), operation)
+            subject = AclSubject(user, _client_host(connection), self._settings.like_kafka)
+            self._authorize(subject, operation)
 
     # --- who calls ------------------------------------------------------------------------
 
