@@ -31,12 +31,14 @@ pytestmark = [
     pytest.mark.live,
     pytest.mark.advice,
     pytest.mark.usefixtures("live_home"),
-    pytest.mark.timeout(120),
+    pytest.mark.timeout(240),
 ]
 
 TOLERANCE_S = 1.0
 SESSION_S = 3.0
 """The default of broker.session.timeout.ms, which limits the failover after a silent kill."""
+KILL_S = 100
+"""This is longer than the check waits, so a check that gives up can say why."""
 
 MIN_ISR = "min.insync.replicas"
 UNCLEAN = "unclean.leader.election.enable"
@@ -92,7 +94,6 @@ class Sweep:
         self.writers = writers
         self.plans: dict[str, TopicPlan] = {}
         self.replicas: dict[TopicPartition, list[int]] = {}
-        self._admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
 
     def create(self, plans: dict[str, TopicPlan], *, has_writers: bool = True) -> None:
         topics = []
@@ -105,7 +106,8 @@ class Sweep:
                 topics.append(
                     NewTopic(name, count, replica_assignment=plan.assignment, config=config)
                 )
-        for future in self._admin.create_topics(topics).values():
+        admin = AdminClient({"bootstrap.servers": self.cluster.bootstrap, "log_level": 0})
+        for future in admin.create_topics(topics).values():
             future.result()
         self.plans |= plans
         for name in plans:
@@ -123,7 +125,7 @@ class Sweep:
         begun_s = time.monotonic()
         words = ["kill-broker", *kill.line.split(), "-c", self.cluster.name, "-o", "json"]
         with ThreadPoolExecutor(1) as threads:
-            running = threads.submit(kcluster, *words)
+            running = threads.submit(kcluster, *words, timeout_s=KILL_S)
             if while_down is not None:
                 wait_until(lambda: kill.victims <= self._killed_ids(), "the kill")
                 while_down()

@@ -38,16 +38,22 @@ class _Writer:
     def __init__(self, bootstrap: str, tp: TopicPartition) -> None:
         self.writes: list[Write] = []
         self.errors: list[KafkaError] = []
-        self.producer = Producer({"bootstrap.servers": bootstrap, **SETTINGS})
+        self._producer = Producer({"bootstrap.servers": bootstrap, **SETTINGS})
         self._tp = tp
 
     def advance(self) -> None:
-        self.producer.poll(0)
+        self._producer.poll(0)
         if not self.writes or self.writes[-1].acknowledged_s is not None:
             value = b"%d" % len(self.writes)
             self.writes.append(Write(time.monotonic()))
             topic, partition = self._tp
-            self.producer.produce(topic, value, partition=partition, on_delivery=self._note_answer)
+            self._producer.produce(topic, value, partition=partition, on_delivery=self._note_answer)
+
+    def close(self) -> None:
+        """Free the producer, which the traceback of a failed test would keep running."""
+        self._producer.purge()
+        self._producer.flush(0)
+        del self._producer
 
     def _note_answer(self, error: KafkaError | None, message: Message) -> None:
         if error is None:
@@ -73,7 +79,7 @@ class PartitionWriters(threading.Thread):
         self._stops.set()
         self.join()
         for writer in self._writers.values():
-            writer.producer.purge()
+            writer.close()
 
     def add(self, partitions: Iterable[TopicPartition]) -> None:
         self._writers = self._writers | {tp: _Writer(self._servers, tp) for tp in partitions}
