@@ -28,6 +28,8 @@ from kcluster.supervisor_client.listener_options import ExtraListener, connectab
 from kcluster.wire.security import Security
 from kcluster.world import platform
 
+FIRST_PORT: Final = 19092
+
 REWRITE_S: Final = 4.0
 """How long a command waits for the supervisor to write a lost cluster.json again."""
 
@@ -142,8 +144,39 @@ def read_cluster(directory: Path) -> ClusterFile | None:
     try:
         return _DECODER.decode(data)
     except msgspec.DecodeError as error:
-        hint = f"repair the file, or delete the cluster with rm -r {shlex.quote(str(directory))}"
-        raise UsageError(f"{path} is damaged", str(error), hint) from error
+        raise _damage_error(path, str(error) if data else "it is empty") from error
+
+
+def _damage_error(path: Path, why: str) -> UsageError:
+    """Return the error for a damaged cluster.json, with a replacement that keeps the data."""
+    directory = path.parent
+    brokers = brokers_with_data(directory)
+    replacement = {
+        "name": "recovered",  # The next start stores the real name, as after a rename.
+        "directory": str(directory),
+        "first_id": brokers[0].id if brokers else 1,
+        "seats": brokers,
+    }
+    hint = (
+        f"to keep the data, repair the file, or run `{write_command(path, replacement)}` and start"
+        " the cluster with all the options that it had, such as --auth and -X;"
+        f" to delete the cluster instead, run `rm -r {shlex.quote(str(directory))}`"
+    )
+    return UsageError(f"{path} is damaged", why, hint)
+
+
+def brokers_with_data(directory: Path) -> list[BrokerEntry]:
+    """Return the brokers that have a directory in a cluster or a snapshot, with default ports."""
+    ids = sorted(int(name.removeprefix("broker-")) for name in own_names(directory, Entry.BROKER))
+    return [BrokerEntry(id, FIRST_PORT + index) for index, id in enumerate(ids)]
+
+
+def write_command(path: Path, content: object) -> str:
+    """Return a shell command that writes `content` to the file as JSON."""
+    import json  # noqa: PLC0415 - rarely needed; unlike msgspec, it takes any path
+
+    text = json.dumps(msgspec.to_builtins(content), separators=(",", ":"))
+    return f"printf %s {shlex.quote(text)} > {shlex.quote(str(path))}"
 
 
 def await_cluster_file(name: str, directory: Path) -> ClusterFile | None:

@@ -26,6 +26,8 @@ from kcluster.supervisor_client.deletion import Caller, permit_deletion
 from kcluster.supervisor_client.ephemeral import is_ephemeral_directory, make_ephemeral_directory
 from kcluster.supervisor_client.mounts import MountedDisk, disk_of
 from kcluster.supervisor_client.removal import remove_cluster_directory
+from kcluster.world.durable_files import make_directory, replace_file
+from kcluster.world.platform import sync_directory
 
 SPARE_HOMES = "/tmp"
 
@@ -281,11 +283,12 @@ def _link_name(name: str, directory: Path) -> None:
 
 
 def _create_link(home: Path, name: str, directory: Path) -> None:
-    home.mkdir(parents=True, exist_ok=True)
+    make_directory(home)
     link = home / name
     if link.is_dir():  # an empty directory of an earlier start
         link.rmdir()
     link.symlink_to(directory)
+    sync_directory(home)
 
 
 def _record_mounted_disk(name: str) -> None:
@@ -296,7 +299,10 @@ def _record_mounted_disk(name: str) -> None:
     `_was_directory_deleted` needs the record to tell a deleted directory from an unmounted disk."""
     for link in _existing_links(name):
         with contextlib.suppress(OSError):
-            _mount_info_file(link).write_bytes(msgspec.json.encode(disk_of(link)))
+            path = _mount_info_file(link)
+            data = msgspec.json.encode(disk_of(link))
+            if not path.exists() or path.read_bytes() != data:
+                replace_file(path, data)
 
 
 def _was_directory_deleted(name: str) -> bool:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from kcluster.basics.paths import is_same_directory
+from kcluster.errors import UsageError
 from kcluster.supervisor_client.cluster_file import read_cluster
 
 MEMORY = "/dev/shm"
@@ -66,6 +67,20 @@ def is_ephemeral_cluster(directory: Path) -> bool:
     if stored.directory:
         return is_same_directory(Path(stored.directory), directory)
     return is_ephemeral_directory(directory)  # Earlier releases did not store the directory.
+
+
+def needs_syncs(directory: Path) -> bool:
+    """Whether the files of the cluster in this directory have to survive a power failure.
+
+    This is for processes that do not belong to the cluster, and so cannot call `skip_syncs`."""
+    if not is_ephemeral_directory(directory):
+        return True
+    try:
+        stored = read_cluster(directory)
+    except UsageError:
+        return True
+    # The certificates of a new cluster are written before its cluster.json.
+    return stored is not None and not stored.is_ephemeral
 
 
 def is_ephemeral_directory(directory: Path) -> bool:

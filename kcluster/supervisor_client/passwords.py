@@ -13,6 +13,8 @@ import os
 from pathlib import Path
 
 from kcluster.errors import InvalidInput
+from kcluster.supervisor_client.ephemeral import needs_syncs
+from kcluster.world.durable_files import make_directory, replace_file
 
 ADMIN = "admin"
 """The user that every cluster with authentication has. It may do everything."""
@@ -106,18 +108,16 @@ def _read_first_line(path: Path) -> str:
 def write_password(security_dir: Path, user: str, password: str) -> None:
     """Store the password of a user, replacing an earlier one. Raises OSError."""
     path = password_file(security_dir, user)
+    durable = needs_syncs(security_dir.parent)
     for directory in (security_dir, path.parent):
-        directory.mkdir(0o700, exist_ok=True)
-    # No user has this name in `password_file`, which replaces "~".
-    temporary = path.with_name(f"~{os.getpid()}")
-    fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-    try:
-        with open(fd, "wb") as file:  # noqa: PTH123 - it has the mode of the descriptor
-            file.write(password.encode() + b"\n")
-        temporary.replace(path)
-    except OSError:
-        temporary.unlink(missing_ok=True)
-        raise
+        make_directory(directory, durable=durable, mode=0o700)
+    replace_file(
+        path,
+        password.encode() + b"\n",
+        durable=durable,
+        mode=0o600,
+        temporary_name=f"~{os.getpid()}",  # No user has it, because `password_file` replaces "~".
+    )
 
 
 def delete_password(security_dir: Path, user: str) -> None:

@@ -7,6 +7,7 @@ slow_work                does work in a thread that would hold up the loop
 heartbeat_thread         keeps the session of a broker alive while its loop waits
 stall_causes             leaves an event that says why the loop has stalled
 disk                     the files. synced_sizes knows what a power failure would lose
+durable_files            replaces small files and creates directories, with their syncs
 bus                      the ZeroMQ sockets between the processes of a cluster
 bus_admission            refuses connections to them when the descriptors run out
 tcp/                     the TCP connections of Kafka clients

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from kcluster import Cluster
-from kcluster.processes.network.broker_ports import FIRST_PORT
 from kcluster.processes.network.ports import PortReservations
+from kcluster.supervisor_client.cluster_file import FIRST_PORT
 from tests.support.commands import kcluster
 
 pytestmark = pytest.mark.live

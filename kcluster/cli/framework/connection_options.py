@@ -286,10 +286,10 @@ def _save_cluster(
     """Check that the cluster is reachable, then save its address and connection options under the
     name in `save_request`, for later use with -c."""
     from kcluster.cli.framework import output
-    from kcluster.processes.datadir.small_files import replace_file
     from kcluster.supervisor_client import find, saved_clusters
     from kcluster.supervisor_client.cluster_file import has_cluster
     from kcluster.supervisor_client.directories import cluster_directory, is_data_missing
+    from kcluster.world.durable_files import make_directory, replace_file
 
     name = save_request.name
     if has_cluster(cluster_directory(name)) or is_data_missing(name) or name == "dev":
@@ -317,7 +317,7 @@ def _save_cluster(
             raise InvalidInput(f"--{key.replace('_', '-')} cannot be saved", why)
         values[key] = str(path)
     file = find.saved_cluster_file(name)
-    file.parent.mkdir(parents=True, exist_ok=True)
+    make_directory(file.parent)
     values |= {"is_read_only": save_request.is_read_only, "confirms_deletion": True}
     replace_file(file, saved_clusters.SavedCluster(str(target.where), **values).to_json())
     limit = "; nothing can be changed through this name" if save_request.is_read_only else ""

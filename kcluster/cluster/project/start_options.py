@@ -11,7 +11,8 @@ from typing import Final, Self
 import msgspec
 
 from kcluster.basics import clock
-from kcluster.processes.datadir.small_files import replace_file
+from kcluster.supervisor_client.ephemeral import needs_syncs
+from kcluster.world.durable_files import replace_file
 
 FILE: Final = "logs/origin.json"
 
@@ -73,4 +74,4 @@ class ClusterOrigin(msgspec.Struct, frozen=True, kw_only=True):
 
     def save(self, directory: Path) -> None:
         now = msgspec.structs.replace(self, since_ns=clock.monotonic_ns())
-        replace_file(directory / FILE, msgspec.json.encode(now))
+        replace_file(directory / FILE, msgspec.json.encode(now), durable=needs_syncs(directory))

@@ -68,6 +68,12 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     needs_copy: bool = False
     """See `LogState.needs_copy`."""
 
+    @property
+    def compacted_up_to(self) -> int:
+        """The offset below which compaction may have removed records. The batches do not show that,
+        so the manifest has to be durable if the log begins below it."""
+        return max(self.cleaned_end, self.removed_end, self.compacted_end.offset)
+
 
 def encode_manifest(manifest: Manifest) -> bytes:
     line = msgspec.json.encode(manifest)
@@ -164,9 +170,7 @@ class ManifestWriter:
         if checksum == self._checksum:
             return None
         self._checksum = checksum
-        # The batches do not show what compaction has removed, so that must not be lost.
-        ends = manifest.cleaned_end, manifest.removed_end, manifest.compacted_end.offset
-        is_compacted = max(ends) > log.log_start_offset
+        is_compacted = manifest.compacted_up_to > log.log_start_offset
         operation = Replace(f"{log.directory}/{FILE_NAME}", data, durable=is_compacted)
         turn.disk.append(operation)
         return operation

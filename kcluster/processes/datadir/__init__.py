@@ -11,5 +11,5 @@ snapshot_sizes         notices when the segments of a snapshot have changed
 certificates           the certificates that a cluster with TLS has
 certificate_authority  makes those certificates and their keys
 token_keys             the keys that sign the tokens of OAUTHBEARER
-small_files            replaces small files atomically, and opens log files
+small_files            writes lock files and secrets, and opens log files
 """

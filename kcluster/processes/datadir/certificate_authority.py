@@ -37,8 +37,10 @@ from kcluster.processes.datadir.certificates import (
     certificate_hosts,
     is_users_own,
     listen_addresses,
+    require_intact_ca,
 )
 from kcluster.processes.datadir.small_files import write_secret
+from kcluster.supervisor_client.ephemeral import needs_syncs
 from kcluster.wire.certificate_names import subject_of
 
 if TYPE_CHECKING:
@@ -100,7 +102,8 @@ def issue_for_brokers(
     text = DESCRIPTION + msgspec.json.encode(certificate_info) + b"\n"
     pem = certificate.public_bytes(Encoding.PEM)
     # One file for all, because brokers may read it at any time.
-    write_secret(directory / "broker.pem", text + pem + _encode_key_pem(key))
+    data = text + pem + _encode_key_pem(key)
+    write_secret(directory / "broker.pem", data, durable=needs_syncs(directory.parent))
 
 
 def _resolves_to(name: str, addresses: Sequence[str]) -> bool:
@@ -129,18 +132,21 @@ def issue_for_client(directory: Path, user: str, path: Path) -> str:
     expiry = _now() + _REMAINING
     ca = _load_or_create_ca(directory)
     certificate, key = _sign_certificate(ca, name, expiry, ExtendedKeyUsageOID.CLIENT_AUTH)
-    write_secret(path, certificate.public_bytes(Encoding.PEM) + _encode_key_pem(key))
+    data = certificate.public_bytes(Encoding.PEM) + _encode_key_pem(key)
+    write_secret(path, data, durable=needs_syncs(directory.parent))
     return subject_of(certificate.public_bytes(Encoding.DER))
 
 
 def _load_or_create_ca(directory: Path) -> CertificateAndKey:
+    require_intact_ca(directory)
     with contextlib.suppress(FileNotFoundError):
         own_key = load_pem_private_key((directory / "ca.key").read_bytes(), None)
         assert isinstance(own_key, ec.EllipticCurvePrivateKey)
         return x509.load_pem_x509_certificate((directory / "ca.pem").read_bytes()), own_key
     certificate, key = _new_ca(f"kcluster {directory.parent.name}")
-    write_secret(directory / "ca.key", _encode_key_pem(key))
-    write_secret(directory / "ca.pem", certificate.public_bytes(Encoding.PEM))
+    durable = needs_syncs(directory.parent)
+    write_secret(directory / "ca.key", _encode_key_pem(key), durable=durable)
+    write_secret(directory / "ca.pem", certificate.public_bytes(Encoding.PEM), durable=durable)
     return certificate, key
 
 

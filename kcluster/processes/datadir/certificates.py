@@ -130,6 +130,7 @@ def ensure_certificate(
     certificate = read_certificate_info(directory)
     if is_users_own(directory) or (certificate is not None and certificate.is_good_for(hosts)):
         return
+    require_intact_ca(directory)
     result = subprocess.run(
         interpreter.python_command(ISSUER, str(directory), " ".join(addresses), *hosts),
         env=interpreter.child_environment(),
@@ -143,6 +144,29 @@ def ensure_certificate(
         reason = (result.stderr.strip() or f"exit code {result.returncode}").splitlines()[-1]
         what = "the certificates of the cluster cannot be made"
         raise UsageError(what, reason, "kcluster doctor")
+
+
+def require_intact_ca(directory: Path, names: Sequence[str] = ("ca.key", "ca.pem")) -> None:
+    """Raise UsageError if one of these files of the CA exists, but is empty or cut off."""
+    for path in map(directory.joinpath, names):
+        if path.exists() and b"-----END " not in path.read_bytes():
+            raise UsageError(
+                "the certificates of the cluster cannot be made or verified",
+                f"{path} is damaged: it has no complete PEM block",
+                "to keep the data, put the file back, or move ca.key, ca.pem and kcluster's"
+                " broker.pem away and start the cluster again; clients then need the new ca.pem",
+            )
+
+
+def damaged_ca_notes(directory: Path) -> list[str]:
+    """Return a note if the CA is damaged. Brokers that have their certificate still start."""
+    try:
+        require_intact_ca(directory)
+    except UsageError as error:
+        return [f"{error.why}; {error.hint}"]
+    except OSError:
+        pass  # The user may keep the key from the cluster.
+    return []
 
 
 def require_usable_certificate(directory: Path) -> None:

@@ -59,6 +59,7 @@ from kcluster.supervisor_client.find import require_local_name
 from kcluster.supervisor_client.option_names import start_hint
 from kcluster.supervisor_client.removal import delete_cluster_files
 from kcluster.world import platform
+from kcluster.world.durable_files import make_directory
 
 SERVERS_END_S = 5
 """How long servers may take to exit after their supervisor was killed."""
@@ -305,7 +306,7 @@ def _create_and_lock(name: str, directory: Path) -> tuple[int, int]:
     for _ in clock.attempts_within(PROBES_END_S, pause_s=0.001):
         _require_no_supervisor(name, directory)
         try:
-            directory.mkdir(parents=True, exist_ok=True)
+            make_directory(directory)
             lock_fd = _try_lock_file(directory / "lock")
         except OSError as error:
             hint = start_hint(directory="PATH")

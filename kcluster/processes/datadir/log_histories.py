@@ -11,8 +11,8 @@ import msgspec
 from kcluster.basics.entry_names import Entry
 from kcluster.core.log.manifest import FILE_NAME, Manifest, decode_manifest, encode_manifest
 from kcluster.errors import CorruptLogError
-from kcluster.processes.datadir.small_files import replace_file
 from kcluster.supervisor_client.entries import own_entries
+from kcluster.world.durable_files import replace_file
 
 
 class StoredHistory(NamedTuple):
@@ -34,7 +34,8 @@ def forget_log_histories(cluster_dir: Path) -> None:
     """Let all logs become part of the history that a restore or a copy of a cluster begins."""
     for path, manifest in _read_manifests(cluster_dir):
         if manifest.history is not None:
-            replace_file(path, encode_manifest(msgspec.structs.replace(manifest, history=None)))
+            data = encode_manifest(msgspec.structs.replace(manifest, history=None))
+            replace_file(path, data, durable=manifest.compacted_up_to > manifest.log_start_offset)
 
 
 def _read_manifests(cluster_dir: Path) -> Iterator[tuple[Path, Manifest]]:

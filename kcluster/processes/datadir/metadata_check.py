@@ -26,9 +26,9 @@ from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError, UsageError
 from kcluster.observe.files.checked_replica import ReadOnlyFiles
 from kcluster.processes.datadir.log_histories import StoredHistory, read_log_histories
-from kcluster.processes.datadir.small_files import replace_file
 from kcluster.processes.datadir.snapshot_files import COORDINATOR_NAME
 from kcluster.supervisor_client.entries import own_entries, own_names
+from kcluster.world.durable_files import replace_file
 
 
 def require_current_metadata(name: str, directory: Path, *, is_copy: bool) -> ClusterImage:
@@ -81,7 +81,7 @@ def continue_older_metadata(directory: Path, image: ClusterImage) -> list[str]:
     coordinator_dir = directory / COORDINATOR_NAME
     files = ReadOnlyFiles(coordinator_dir)
     for path, content in build_restored_log(files, files, applied_offset).items():
-        replace_file(coordinator_dir / path, content, durable=True)
+        replace_file(coordinator_dir / path, content)
     return [
         "the metadata of this copy is older than its brokers' files, so later changes are lost, "
         "and later topics are set aside"

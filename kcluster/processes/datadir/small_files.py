@@ -1,4 +1,4 @@
-"""Writes small files of a cluster directory: replaces them atomically, or appends to logs."""
+"""Writes the lock files and secrets of a cluster directory, and opens its log files."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import fcntl
 import os
 from pathlib import Path
 
-from kcluster.world.platform import sync_directory, sync_file
+from kcluster.world.durable_files import make_directory, replace_file
 
 LOG_BYTES_MAX = 8 << 20
 """A log file that is larger than this is renamed when its process starts."""
@@ -25,26 +25,10 @@ def acquire_lock_file(path: Path) -> int:
     return fd
 
 
-def replace_file(path: Path, data: bytes, *, durable: bool = False, mode: int = 0o644) -> None:
-    """Replace a small file atomically: readers see the complete old file or the complete new one.
-
-    The new file has the permissions `mode`."""
-    temporary = path.with_name(path.name + ".tmp")
-    fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
-    with os.fdopen(fd, "wb") as file:
-        file.write(data)
-        file.flush()
-        if durable:
-            sync_file(fd)
-    temporary.replace(path)
-    if durable:
-        sync_directory(path.parent)
-
-
-def write_secret(path: Path, data: bytes) -> None:
+def write_secret(path: Path, data: bytes, *, durable: bool) -> None:
     """Replace a file that only its owner may read, in a directory that only its owner may enter."""
-    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    replace_file(path, data, mode=0o600)
+    make_directory(path.parent, durable=durable, mode=0o700)
+    replace_file(path, data, durable=durable, mode=0o600)
 
 
 def open_process_log(path: Path) -> int:

@@ -16,9 +16,9 @@ A restore links the files once more, so that the snapshot can be used again:
     commit     it is renamed to snapshots/.ready/. From here on, the restore takes place
     finish     the directories in it change places with the present ones
 
-The supervisor may be killed at any time. The next start of the cluster then calls
-`finish_interrupted_restore`, which finishes a restore that was committed, and deletes what is left
-over from other work.
+The supervisor may be killed at any time, and the power may fail. The next start of the cluster then
+calls `finish_interrupted_restore`, which finishes a restore that was committed, and deletes what is
+left over from other work.
 """
 
 from __future__ import annotations
@@ -43,11 +43,17 @@ from kcluster.core.metadata.restore import build_restored_log
 from kcluster.errors import CorruptLogError, InvalidInput, NotFound
 from kcluster.observe.files.checked_replica import ReadOnlyFiles
 from kcluster.processes.datadir.log_histories import forget_log_histories
-from kcluster.processes.datadir.small_files import make_private, replace_file
+from kcluster.processes.datadir.small_files import make_private
 from kcluster.processes.datadir.snapshot_sizes import FILE_NAME as SIZES_FILE
 from kcluster.processes.datadir.snapshot_sizes import record_segment_sizes, require_intact_replicas
 from kcluster.processes.servers.shutdown_marker import BOOT_ID_FILE
-from kcluster.supervisor_client.cluster_file import BrokerEntry, security_dir
+from kcluster.supervisor_client.cluster_file import (
+    BrokerEntry,
+    brokers_with_data,
+    read_cluster,
+    security_dir,
+    write_command,
+)
 from kcluster.supervisor_client.deletion import DeletionPermit
 from kcluster.supervisor_client.directories import NAME_RULE, is_valid_cluster_name
 from kcluster.supervisor_client.entries import (
@@ -57,8 +63,9 @@ from kcluster.supervisor_client.entries import (
     own_names,
     partition_of,
 )
+from kcluster.world.durable_files import make_directory, replace_file
 from kcluster.world.failpoints_file import FAILPOINTS_FILE
-from kcluster.world.platform import copy_file
+from kcluster.world.platform import copy_file, sync_directory
 from kcluster.world.synced_sizes import SYNCED_FILE
 
 SNAPSHOTS: Final = "snapshots"
@@ -119,7 +126,10 @@ def find_snapshot(cluster_dir: Path, name: str) -> Snapshot:
     for snapshot in snapshots:
         if snapshot.name == name:
             return snapshot
-    if is_valid_cluster_name(name) and (cluster_dir / SNAPSHOTS / name / SNAPSHOT_FILE).exists():
+    path = cluster_dir / SNAPSHOTS / name / SNAPSHOT_FILE
+    if is_valid_cluster_name(name) and path.exists():
+        if name in own_names(cluster_dir / SNAPSHOTS, Entry.SNAPSHOT):
+            raise _damage_error(cluster_dir, path)
         why = "that directory is a copy of a snapshot, was renamed, or is damaged"
         hint = f"give the directory the name that stands in its {SNAPSHOT_FILE}"
         raise NotFound(f"there is no snapshot {name}", why, hint)
@@ -127,6 +137,19 @@ def find_snapshot(cluster_dir: Path, name: str) -> Snapshot:
     why = f"snapshots: {names}" if names else "the cluster has none"
     hint = "kcluster snapshot ls" if names else f"kcluster snapshot save {name}"
     raise NotFound(f"there is no snapshot {name}", why, hint)
+
+
+def _damage_error(cluster_dir: Path, path: Path) -> NotFound:
+    """Return the error for a damaged snapshot.json, with a replacement that keeps the snapshot."""
+    cluster = read_cluster(cluster_dir)
+    replacement = Snapshot(
+        name=path.parent.name,
+        saved_ms=path.stat().st_mtime_ns // 1_000_000,
+        brokers=brokers_with_data(path.parent),
+        like_kafka=cluster.like_kafka if cluster else "",
+    )
+    hint = f"to keep the snapshot, run `{write_command(path, replacement)}`"
+    return NotFound(f"there is no snapshot {replacement.name}", f"{path} is damaged", hint)
 
 
 def snapshot_size_bytes(cluster_dir: Path, snapshot: Snapshot) -> int:
@@ -165,7 +188,8 @@ def copy_cluster(cluster_dir: Path, names: Sequence[str], recovered_brokers: Seq
     target = cluster_dir / SNAPSHOTS / _NEW
     _delete_directory(target)
     with _deleted_on_error(target):
-        target.mkdir(parents=True)
+        make_directory(target.parent)
+        target.mkdir()
         for name in names:
             if (cluster_dir / name).is_dir():
                 end_offsets = _copy_data(cluster_dir / name, target / name)
@@ -176,7 +200,10 @@ def copy_cluster(cluster_dir: Path, names: Sequence[str], recovered_brokers: Seq
 
 
 def copied_paths(copy_dir: Path) -> Iterator[Path]:
-    """Yield all files and directories below the result of `copy_cluster`."""
+    """Yield the result of `copy_cluster` or `prepare_restore`, and all that is below it.
+
+    These functions sync none of it, because one `platform.write_out` for all is much faster."""
+    yield copy_dir
     for levels in (
         (Entry.PASSWORDS,),
         (Entry.PASSWORDS, Entry.PASSWORD),
@@ -192,8 +219,9 @@ def finish_save(copy_dir: Path, snapshot: Snapshot) -> None:
     directory. Raises OSError."""
     with _deleted_on_error(copy_dir):
         record_segment_sizes(copy_dir)
-        replace_file(copy_dir / SNAPSHOT_FILE, msgspec.json.encode(snapshot), durable=True)
+        replace_file(copy_dir / SNAPSHOT_FILE, msgspec.json.encode(snapshot))
         copy_dir.rename(copy_dir.with_name(snapshot.name))
+    sync_directory(copy_dir.parent)
 
 
 def _copy_data(source: Path, target: Path) -> dict[TopicPartition, int]:
@@ -248,14 +276,14 @@ def _advance_recovery_points(broker_dir: Path, end_offsets: dict[TopicPartition,
         recovery_points = {}
     for tp, end in end_offsets.items():
         recovery_points[tp] = max(end, recovery_points.get(tp, 0))
-    replace_file(path, checkpoints.format_offsets(recovery_points))
+    replace_file(path, checkpoints.format_offsets(recovery_points), durable=False)
 
 
 # --- restore ------------------------------------------------------------------------------
 
 
-def prepare_restore(cluster_dir: Path, snapshot: Snapshot, boot_id: str) -> None:
-    """Copy the snapshot for a restore.
+def prepare_restore(cluster_dir: Path, snapshot: Snapshot, boot_id: str) -> Path:
+    """Copy the snapshot for a restore, and return the directory of the copy.
 
     The cluster may run meanwhile. Raises OSError or CorruptLogError, and leaves nothing behind
     then."""
@@ -268,9 +296,10 @@ def prepare_restore(cluster_dir: Path, snapshot: Snapshot, boot_id: str) -> None
         for name in own_names(source, Entry.SERVER):
             _copy_data(source / name, target / name)
         for broker_dir in own_entries(target, Entry.BROKER):
-            replace_file(broker_dir / GAPS_FILE, b"")
+            replace_file(broker_dir / GAPS_FILE, b"", durable=False)
             _renew_boot_id(broker_dir / BOOT_ID_FILE, snapshot.boot_id, boot_id)
         forget_log_histories(target)
+    return target
 
 
 def _renew_boot_id(path: Path, saved_boot_id: str, boot_id: str) -> None:
@@ -282,7 +311,7 @@ def _renew_boot_id(path: Path, saved_boot_id: str, boot_id: str) -> None:
     with contextlib.suppress(FileNotFoundError):
         text = path.read_text()
         if text.startswith(saved_boot_id):
-            replace_file(path, (boot_id + text[len(saved_boot_id) :]).encode())
+            replace_file(path, (boot_id + text[len(saved_boot_id) :]).encode(), durable=False)
 
 
 def commit_restore(cluster_dir: Path, snapshot: Snapshot) -> None:
@@ -297,10 +326,9 @@ def commit_restore(cluster_dir: Path, snapshot: Snapshot) -> None:
             ReadOnlyFiles(saved), ReadOnlyFiles(cluster_dir / COORDINATOR_NAME)
         )
         _delete_directory(next_dir / COORDINATOR_NAME / METADATA)
-        (next_dir / COORDINATOR_NAME / METADATA).mkdir()
+        make_directory(next_dir / COORDINATOR_NAME / METADATA)
         for name, content in files.items():
-            # Without its metadata log, the cluster could not start after a power failure.
-            replace_file(next_dir / COORDINATOR_NAME / name, content, durable=True)
+            replace_file(next_dir / COORDINATOR_NAME / name, content)
         next_dir.rename(cluster_dir / SNAPSHOTS / _READY)
     _finish_restore(cluster_dir)
 
@@ -312,18 +340,21 @@ def _finish_restore(cluster_dir: Path) -> None:
     after an interruption."""
     ready = cluster_dir / SNAPSHOTS / _READY
     if ready.is_dir():
+        sync_directory(ready.parent)  # The commit is durable before any directory is replaced.
         for entry in own_entries(ready, Entry.SERVER | Entry.PASSWORDS):
             present = cluster_dir / entry.name
             if entry.name == PASSWORDS:
                 present = security_dir(cluster_dir) / PASSWORDS
-                present.parent.mkdir(0o700, exist_ok=True)
+                make_directory(present.parent, mode=0o700)
             elif not present.is_symlink():  # Of a link, only the link is replaced.
                 for foreign in foreign_entries(present, Entry.IN_SERVER):
                     foreign.rename(entry / foreign.name)
             if present.exists():
                 _move_to_trash(cluster_dir, present)
             entry.rename(present)
+            sync_directory(present.parent)
         _delete_directory(ready)
+        sync_directory(ready.parent)  # Otherwise a later start could repeat the restore.
 
 
 def finish_interrupted_restore(cluster_dir: Path) -> None:

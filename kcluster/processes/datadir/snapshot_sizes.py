@@ -14,8 +14,8 @@ import msgspec
 
 from kcluster.basics.entry_names import Entry
 from kcluster.errors import CorruptLogError
-from kcluster.processes.datadir.small_files import replace_file
 from kcluster.supervisor_client.entries import own_entries
+from kcluster.world.durable_files import replace_file
 
 FILE_NAME: Final = "segment-sizes.json"
 
@@ -34,7 +34,7 @@ def require_intact_replicas(snapshot_dir: Path) -> None:
     try:
         saved = msgspec.json.decode((snapshot_dir / FILE_NAME).read_bytes(), type=SegmentSizes)
     except (FileNotFoundError, msgspec.DecodeError):
-        # Earlier releases have not written the file, and a power failure may have emptied it.
+        # Earlier releases have not written the file, or have not synced it.
         return
     present = _read_sizes(snapshot_dir)
     for partition, replicas in saved.items():

@@ -34,9 +34,9 @@ from kcluster.processes.datadir.metadata_check import (
     logs_of_other_cluster_id,
     require_current_metadata,
 )
-from kcluster.processes.datadir.small_files import replace_file, write_secret
+from kcluster.processes.datadir.small_files import write_secret
 from kcluster.processes.datadir.snapshot_files import finish_interrupted_restore
-from kcluster.processes.network.broker_ports import FIRST_PORT, BrokerPorts
+from kcluster.processes.network.broker_ports import BrokerPorts
 from kcluster.processes.network.registry_port import RegistryPort, is_registry_port_free
 from kcluster.processes.network.socket_directory import (
     make_socket_directory,
@@ -44,6 +44,7 @@ from kcluster.processes.network.socket_directory import (
 )
 from kcluster.processes.servers.shutdown_marker import mark_possibly_lossy
 from kcluster.supervisor_client.cluster_file import (
+    FIRST_PORT,
     BrokerEntry,
     ClusterFile,
     read_if_locked,
@@ -58,6 +59,7 @@ from kcluster.supervisor_client.removal import (
     delete_own_directories,  # noqa: TID251 - the replicas of a removed broker have moved
 )
 from kcluster.wire.security import Security
+from kcluster.world.durable_files import replace_file
 
 INCARNATION_BLOCK = 100
 """This many incarnation numbers are reserved in cluster.json at once, so that most starts of a
@@ -117,8 +119,10 @@ class Workdir(LockedDirectory):
                 mark_possibly_lossy(data_dir)
         (self.directory / "logs").mkdir(exist_ok=True)
         if self.cluster.registry_port and self.cluster.security != Security():
-            write_secret(registry_token_file(self.security_dir), make_password().encode())
-        self.save_cluster_file()
+            token = make_password().encode()  # Each start makes a new one, so it needs no sync.
+            write_secret(registry_token_file(self.security_dir), token, durable=False)
+        self.cluster.incarnations_reserved = self._next_incarnation + INCARNATION_BLOCK
+        self.save_cluster_file()  # This also syncs the names of `logs` and `security`.
         record_directory(self.cluster.name, self.directory, is_ephemeral=self.cluster.is_ephemeral)
 
     def create_socket_dir(self) -> None:
@@ -147,7 +151,7 @@ class Workdir(LockedDirectory):
     def restore_files(self, names: Collection[str]) -> None:
         """Write these `lost_files` again. Raises OSError."""
         if "cluster.json" in names:
-            replace_file(self.directory / "cluster.json", self._saved_json, durable=True)
+            replace_file(self.directory / "cluster.json", self._saved_json)
         if "lock" in names:
             self._replace_lock_file()
 
@@ -196,9 +200,9 @@ class Workdir(LockedDirectory):
 
     # --- cluster.json ---------------------------------------------------------------------
 
-    def save_cluster_file(self, *, durable: bool = False) -> None:
+    def save_cluster_file(self) -> None:
         data = msgspec.json.format(msgspec.json.encode(self.cluster), indent=2)
-        replace_file(self.directory / "cluster.json", data, durable=durable)
+        replace_file(self.directory / "cluster.json", data)
         self._saved_json = data
 
     def next_incarnation(self) -> int:
@@ -208,7 +212,7 @@ class Workdir(LockedDirectory):
         incarnation = self._next_incarnation = self._next_incarnation + 1
         if incarnation >= self.cluster.incarnations_reserved:
             self.cluster.incarnations_reserved = incarnation + INCARNATION_BLOCK
-            self.save_cluster_file(durable=True)
+            self.save_cluster_file()
         return incarnation
 
     def assign_broker_ports(
@@ -263,7 +267,7 @@ class Workdir(LockedDirectory):
         The data stays when it has a partition that was set aside (*-stray), which only the user may
         delete."""
         self._broker_ports.remove(self.cluster, id)
-        self.save_cluster_file(durable=True)
+        self.save_cluster_file()
         data_dir = self.data_dir(id)
         with contextlib.suppress(OSError, UsageError):
             if not own_entries(data_dir, Entry.STRAY_PARTITION):

@@ -26,11 +26,14 @@ from kcluster.processes.network.port_rotation import (
     rotating_blocks,
 )
 from kcluster.processes.network.ports import PortReservations, describe_port_owner, port_problem
-from kcluster.supervisor_client.cluster_file import BrokerEntry, ClusterFile, read_cluster
+from kcluster.supervisor_client.cluster_file import (
+    FIRST_PORT,
+    BrokerEntry,
+    ClusterFile,
+    read_cluster,
+)
 from kcluster.supervisor_client.directories import list_clusters
 from kcluster.supervisor_client.option_names import ANY_PORT, start_hint
-
-FIRST_PORT = 19092
 
 
 class BrokerPorts:

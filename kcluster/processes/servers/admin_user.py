@@ -23,7 +23,7 @@ def missing_admin_records(image: ClusterImage, security_dir: Path) -> list[Recor
     from kcluster.core.sasl.scram import ITERATIONS, SALT_BYTES, derive_credential, salted_password  # noqa: PLC0415 - only at the first start
 
     password = read_password(security_dir, ADMIN)
-    if password is None:
+    if not password:
         password = make_password()
         write_password(security_dir, ADMIN, password)
     records: list[Record] = []

@@ -10,6 +10,7 @@ from random import SystemRandom
 from kcluster.core.broker.broker import BrokerCore
 from kcluster.processes.datadir.token_keys import SETTING, JwksFile
 from kcluster.processes.servers.server import ServerRuntime
+from kcluster.world.durable_files import make_directory
 from kcluster.world.slow_work import SlowWorkThread
 
 SECRET_BYTES = 32
@@ -34,7 +35,7 @@ def require_authentication(core: BrokerCore, runtime: ServerRuntime, security_di
 def load_salt_secret(security_dir: Path) -> bytes:
     """Return the secret from which all brokers of a cluster derive fake SCRAM salts for unknown
     users. The first broker that needs it writes it to a file. Raises OSError."""
-    security_dir.mkdir(0o700, exist_ok=True)
+    make_directory(security_dir, mode=0o700)
     fd = os.open(security_dir / "salts.key", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         fcntl.flock(fd, fcntl.LOCK_EX)

@@ -38,6 +38,7 @@ from kcluster.wire.security import Security
 from kcluster.world import platform
 from kcluster.world.bus import Bus
 from kcluster.world.disk import RealDisk
+from kcluster.world.durable_files import make_directory
 from kcluster.world.epoll_loop import new_loop
 from kcluster.world.faulty_disk import FaultyDisk
 from kcluster.world.synced_sizes import SYNCED_FILE
@@ -141,7 +142,7 @@ class ServerRuntime:
     def __init__(self, arguments: ServerArguments) -> None:
         self.arguments = arguments
         directory = Path(arguments.data_dir)
-        directory.mkdir(parents=True, exist_ok=True)
+        make_directory(directory)
         if arguments.id == COORDINATOR:
             make_private(directory)
         lock = platform.lock_directory(directory)

@@ -11,8 +11,8 @@ from pathlib import Path
 
 from kcluster.basics.entry_names import Entry
 from kcluster.basics.restart_kind import RestartKind
-from kcluster.processes.datadir.small_files import replace_file
 from kcluster.supervisor_client.entries import own_names
+from kcluster.world.durable_files import replace_file
 
 CLEAN_MARKER = ".kafka_cleanshutdown"
 """The broker writes this file at a clean stop, when all its data is synced."""
@@ -50,7 +50,7 @@ def detect_restart_kind(directory: Path, boot_id: str) -> RestartKind:
     if last_boot_id != new_content:
         # Sync the boot file before the broker writes anything. Otherwise a power failure could
         # later look like a crash of the process.
-        replace_file(boot_file, new_content.encode(), durable=True)
+        replace_file(boot_file, new_content.encode())
     return kind
 
 
@@ -64,4 +64,4 @@ def mark_possibly_lossy(directory: Path) -> None:
 def clear_lossy_mark(directory: Path, boot_id: str) -> None:
     """Remove the note that the broker may have lost unsynced records, so that later starts no
     longer report a loss. Call this when the controller has recorded the possible loss."""
-    replace_file(directory / BOOT_ID_FILE, boot_id.encode(), durable=True)
+    replace_file(directory / BOOT_ID_FILE, boot_id.encode())

@@ -15,6 +15,7 @@ import contextlib
 import os
 import signal
 from collections.abc import Iterator
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.clock import monotonic_ms, wall_ms
@@ -99,11 +100,15 @@ class SnapshotCommands:
         try:
             with self._pause_all_processes():
                 copied = files.copy_cluster(directory, list(names.values()), ready)
-            if not supervisor.workdir.cluster.is_ephemeral:
-                await asyncio.to_thread(platform.write_out, files.copied_paths(copied))
+            await self._write_out(copied)
             files.finish_save(copied, snapshot)
         except OSError as error:
             raise _snapshot_error(f"snapshot {name} was not saved", error) from error
+
+    async def _write_out(self, copy_dir: Path) -> None:
+        """Wait until the copied files of a lasting cluster are on the disk."""
+        if not self._supervisor.workdir.cluster.is_ephemeral:
+            await asyncio.to_thread(platform.write_out, files.copied_paths(copy_dir))
 
     async def _await_started(self, deadline: int) -> None:
         """Wait until no process is starting. The pid of a new process may not be known yet."""
@@ -175,9 +180,14 @@ class SnapshotCommands:
                 f"it was saved when the cluster had{like or ' no --like-kafka'}",
                 f"kcluster down -c {cluster.name}; kcluster up -c {cluster.name} --fresh{like}",
             )
+        not_restored = f"snapshot {name} was not restored"
+        try:
+            await self._write_out(files.prepare_restore(directory, snapshot, platform.boot_id()))
+        except (OSError, CorruptLogError) as error:
+            raise _snapshot_error(not_restored, error) from error
+        self._require_not_stopping()
         ended = [id for id, process in supervisor.processes.items() if not process.is_active]
         try:
-            files.prepare_restore(directory, snapshot, platform.boot_id())
             supervisor.phase = "starting"  # so that no process is restarted
             supervisor.faults.end_all("FaultEnded", "ended, because a snapshot is restored")
             text = f"restores the cluster from snapshot {name}"
@@ -188,7 +198,7 @@ class SnapshotCommands:
             ended = snapshot.ended
             self._restore_brokers(snapshot)
         except (OSError, CorruptLogError) as error:
-            raise _snapshot_error(f"snapshot {name} was not restored", error) from error
+            raise _snapshot_error(not_restored, error) from error
         finally:
             if supervisor.phase == "starting":
                 try:
@@ -208,9 +218,12 @@ class SnapshotCommands:
                 supervisor.processes[id].commanded_end = "killed"
                 supervisor.signal(supervisor.processes[id], signal.SIGKILL)
             await supervisor.wait_for_exit(running)
-        if supervisor.phase == "stopping":
-            raise NotRunning("the cluster is being stopped", "", "kcluster up")
+        self._require_not_stopping()
         await supervisor.compactors.wait_for_exit(supervisor.processes)
+
+    def _require_not_stopping(self) -> None:
+        if self._supervisor.phase == "stopping":
+            raise NotRunning("the cluster is being stopped", "", "kcluster up")
 
     def _restore_brokers(self, snapshot: files.Snapshot) -> None:
         """Give the cluster the brokers that it had when the snapshot was saved."""

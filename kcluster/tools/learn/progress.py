@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 import platformdirs
 
-from kcluster.processes.datadir.small_files import replace_file
+from kcluster.world.durable_files import replace_file
 
 FILE_BYTES_MAX = 1 << 16
 
@@ -53,7 +53,7 @@ def save_progress(progress: CourseProgress, path: Path) -> str:
     """Write the progress to its file. Return why that failed, or ""."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
-        replace_file(path, msgspec.json.encode(progress))
+        replace_file(path, msgspec.json.encode(progress), durable=False)
     except OSError as error:
         return f"the progress of the course could not be stored: {error}"
     return ""

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.processes.datadir.small_files import replace_file
+from kcluster.world.durable_files import replace_file
 
 
 def test_the_old_file_stays_if_only_a_part_of_the_new_one_fits(tmp_path: Path) -> None:

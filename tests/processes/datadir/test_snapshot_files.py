@@ -24,10 +24,10 @@ from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError, UsageError
 from kcluster.observe.files.checked_replica import ReadOnlyFiles
 from kcluster.processes.datadir import snapshot_files as files
-from kcluster.processes.datadir.small_files import replace_file
 from kcluster.processes.servers.shutdown_marker import detect_restart_kind
 from kcluster.supervisor_client.deletion import Caller, permit_deletion
 from kcluster.supervisor_client.passwords import write_password
+from kcluster.world.durable_files import replace_file
 
 SEALED = "orders-0/00000000000000000000.log"
 ACTIVE = "orders-0/00000000000000000005.log"

@@ -20,9 +20,9 @@ from typing import Final, Literal, TypeAlias
 import msgspec
 
 from kcluster.basics.entry_names import Entry
-from kcluster.processes.datadir.small_files import replace_file
 from kcluster.supervisor_client.directories import cluster_directory
 from kcluster.supervisor_client.entries import own_entries
+from kcluster.world.durable_files import replace_file
 from kcluster.world.process_table import is_alive
 
 EVERY_S: Final = 0.5
@@ -151,7 +151,7 @@ class LoadStatusPublisher(threading.Thread):
             at_ms=_now_ms(), phase=phase, figures=published_figures, verdict=verdict
         )
         with contextlib.suppress(OSError):  # the cluster is gone, or the disk is full
-            replace_file(self._path, msgspec.json.encode(status))
+            replace_file(self._path, msgspec.json.encode(status), durable=False)
 
 
 def list_loads(cluster: str) -> list[PublishedLoad]:

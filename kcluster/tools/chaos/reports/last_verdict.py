@@ -13,10 +13,10 @@ from typing import Final
 import msgspec
 
 from kcluster.errors import NotFound, UsageError
-from kcluster.processes.datadir.small_files import replace_file
 from kcluster.supervisor_client.cluster_file import has_cluster
 from kcluster.supervisor_client.directories import cluster_directory, data_home
 from kcluster.tools.chaos.reports.report import LoadReport
+from kcluster.world.durable_files import replace_file
 
 FILE: Final = "verdict.json"
 
@@ -34,10 +34,10 @@ def save_report(report: LoadReport, cluster: str, bootstrap: str | None) -> str:
     content = msgspec.json.encode(report)
     try:
         data_home().mkdir(parents=True, exist_ok=True)
-        replace_file(_report_path(None), content)
+        replace_file(_report_path(None), content, durable=False)
         # A temporary cluster may have ended.
         if bootstrap is None and has_cluster(cluster_directory(cluster)):
-            replace_file(_report_path(cluster), content)
+            replace_file(_report_path(cluster), content, durable=False)
     except OSError as error:
         return f"the verdict could not be stored: {error}"
     return ""
