@@ -254,7 +254,8 @@ def _lock_dir_and_configure(up: c.Up) -> Workdir:
             certificates.ensure_certificate(workdir.security_dir, hosts, addresses)
             certificates.require_usable_certificate(workdir.security_dir)
             # The registry and brokers that verify their clients cannot start without ca.pem.
-            if has_registry or cluster.options.get("ssl.client.auth", "none").lower() != "none":
+            client_auth = cluster.options.get("ssl.client.auth", "none")
+            if has_registry or (client_auth != "none" and not cluster.security.mechanisms):
                 certificates.require_intact_ca(workdir.security_dir, ["ca.pem"])
             workdir.notes += certificates.damaged_ca_notes(workdir.security_dir)
         count = up.brokers or len(cluster.brokers) or DEFAULT_BROKERS
