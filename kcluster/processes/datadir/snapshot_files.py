@@ -314,13 +314,13 @@ def _renew_boot_id(path: Path, saved_boot_id: str, boot_id: str) -> None:
             replace_file(path, (boot_id + text[len(saved_boot_id) :]).encode(), durable=False)
 
 
-def commit_restore(cluster_dir: Path, snapshot: Snapshot) -> None:
+def commit_restore(cluster_dir: Path) -> None:
     """Carry out the prepared restore.
 
     No server process may run. Raises OSError or CorruptLogError when that is not possible; the
     cluster then keeps its present data."""
-    saved = cluster_dir / SNAPSHOTS / snapshot.name / COORDINATOR_NAME
     next_dir = cluster_dir / SNAPSHOTS / _NEXT
+    saved = next_dir / COORDINATOR_NAME  # The snapshot itself may have been deleted meanwhile.
     with _deleted_on_error(next_dir):
         files = build_restored_log(
             ReadOnlyFiles(saved), ReadOnlyFiles(cluster_dir / COORDINATOR_NAME)

@@ -193,7 +193,7 @@ class SnapshotCommands:
             text = f"restores the cluster from snapshot {name}"
             supervisor.record_event("process", "Restored", text, supervisor.processes[COORDINATOR])
             await self._kill_all_processes()
-            files.commit_restore(directory, snapshot)
+            files.commit_restore(directory)
             supervisor.recorder.possible_losses.clear()
             ended = snapshot.ended
             self._restore_brokers(snapshot)

@@ -171,7 +171,7 @@ def is_restored(cluster: Path) -> bool:
 
 def restore(cluster: Path, snapshot: files.Snapshot) -> None:
     files.prepare_restore(cluster, snapshot, "boot 1")
-    files.commit_restore(cluster, snapshot)
+    files.commit_restore(cluster)
 
 
 @pytest.mark.parametrize("overwritten", [["broker-1"], ["broker-1", "broker-2"]])
@@ -255,7 +255,7 @@ def test_a_snapshot_is_restored_several_times(cluster: Path) -> None:
         change(cluster)
         files.prepare_restore(cluster, snapshot, "boot 1")
         assert not is_restored(cluster)
-        files.commit_restore(cluster, snapshot)
+        files.commit_restore(cluster)
         assert is_restored(cluster)
         (cluster / "broker-1" / ACTIVE).write_bytes(b"written after the restore")
     files.empty_trash(cluster)
@@ -284,7 +284,7 @@ def test_an_interrupted_restore_is_finished_or_has_no_effect(
         with monkeypatch.context() as patched:
             patched.setattr(Path, "rename", interrupted)
             with contextlib.suppress(KeyboardInterrupt):
-                files.commit_restore(cluster, snapshot)
+                files.commit_restore(cluster)
         files.finish_interrupted_restore(cluster)
         outcomes.append(is_restored(cluster))
         assert (cluster / "coordinator" / METADATA).is_dir()
@@ -295,10 +295,10 @@ def test_an_interrupted_restore_is_finished_or_has_no_effect(
 def test_a_damaged_snapshot_leaves_the_present_data(cluster: Path) -> None:
     snapshot = save(cluster)
     change(cluster)
-    files.prepare_restore(cluster, snapshot, "boot 1")
     write(cluster / "snapshots/before/coordinator", {f"{METADATA}/{5:020d}.log": b""})
+    files.prepare_restore(cluster, snapshot, "boot 1")
     with pytest.raises(CorruptLogError):
-        files.commit_restore(cluster, snapshot)
+        files.commit_restore(cluster)
     assert not is_restored(cluster)
 
 
@@ -310,5 +310,5 @@ def test_a_reboot_since_the_snapshot_is_no_power_failure(
     write(cluster / "broker-1", {".kcluster_boot_id": saved.encode()})
     snapshot = save(cluster)
     files.prepare_restore(cluster, snapshot, "boot 2")
-    files.commit_restore(cluster, snapshot)
+    files.commit_restore(cluster)
     assert detect_restart_kind(cluster / "broker-1", "boot 2") == expected
