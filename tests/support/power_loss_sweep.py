@@ -58,14 +58,14 @@ class Sweep:
                 self._write(id, "aborted")
                 self.open.add(id)
 
-    def write_after_the_recovery(self):
+    def write_after_the_recovery(self, *, uses_old_producers=True):
         """Let half of the old producers go on, and then start a new one for each id. Return how
         many attempts of the old producers and of the new ones were refused."""
         self.committed = {id: [] for id in self.producers}
         old_refused = 0
         new_refused = 0
         for id in self.producers:
-            if id % 2:
+            if uses_old_producers and id % 2:
                 old_refused += not self._try_to_commit(id)
             self.open.discard(id)
             self.producers[id] = self.start_producer(id)

@@ -12,9 +12,7 @@ import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** Runs the lines "ID start", "ID write VALUE", "ID commit" and "ID abort", and prints "ok" or the
- * error for each. A transactional id is also the number of its partition in the topic "orders".
- * "ID write" begins a transaction. "ID begin", "ID more VALUE" and "ID offset N" are smaller steps. */
+/** Runs the steps of transactions: see tests/support/live/transaction_steps.py. */
 public class TransactionSteps {
     static final Map<String, KafkaProducer<String, String>> producers = new HashMap<>();
 
@@ -28,6 +26,10 @@ public class TransactionSteps {
                 System.out.println(error);
             }
         }
+    }
+
+    static ProducerRecord<String, String> order(String id, String value) {
+        return new ProducerRecord<>("orders", Integer.valueOf(id), null, value);
     }
 
     static void run(String bootstrap, String[] words) throws Exception {
@@ -45,11 +47,15 @@ public class TransactionSteps {
                 producers.put(id, producer);
                 producer.initTransactions();
             }
-            case "write" -> {
-                producer.beginTransaction();
-                producer.send(new ProducerRecord<>("orders", Integer.valueOf(id), null, words[2])).get();
+            case "write" -> producer.send(order(id, words[2])).get();
+            case "send" -> {
+                producer.send(order(id, words[2]));
+                producer.flush();
             }
-            case "more" -> producer.send(new ProducerRecord<>("orders", Integer.valueOf(id), null, words[2]));
+            case "copy" -> {
+                producer.send(new ProducerRecord<>("copies", 0, null, words[2]));
+                producer.flush();
+            }
             case "begin" -> producer.beginTransaction();
             case "offset" -> producer.sendOffsetsToTransaction(
                 Map.of(new TopicPartition("orders", 0), new OffsetAndMetadata(Long.parseLong(words[2]))),

@@ -1,4 +1,4 @@
-"""Real clients write transactions after all brokers have lost power (TXN-7, TXN-8)."""
+"""Real clients write transactions after a power loss (TXN-7, TXN-8, TXN-15)."""
 
 from __future__ import annotations
 
@@ -6,18 +6,18 @@ import contextlib
 import json
 import re
 import shlex
-import subprocess
 import time
 from functools import partial
 from pathlib import Path
 
 import pytest
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
 
-from tests.compat.java import tools
 from tests.support.commands import kcluster
 from tests.support.live.command_line import ok
 from tests.support.live.stock_clients import TIMEOUT_S
+from tests.support.live.transaction_steps import AioKafka, Confluent, FranzGo, Java, case
 from tests.support.power_loss_sweep import Refused, Sweep, committed_values
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(600)]
@@ -26,78 +26,64 @@ IDS = 36
 CLUSTER = ("-c", "power-loss")
 
 
-class ConfluentProducer:
-    def __init__(self, bootstrap, id):
-        self.partition = id
-        settings = {"bootstrap.servers": bootstrap, "transactional.id": str(id), "log_level": 0}
-        self.producer = Producer(settings)
-        self.producer.list_topics("orders", TIMEOUT_S)
-        self.producer.init_transactions(TIMEOUT_S)
+class Producer:
+    """A producer of the sweep. After an error it aborts, and starts anew if that fails."""
 
-    def write(self, value):
-        try:
-            self.producer.begin_transaction()
-            self.producer.produce("orders", value, partition=self.partition)
-            self.producer.flush(TIMEOUT_S)
-        except KafkaException as error:
-            raise Refused from error
-
-    def end(self, *, commits):
-        end = self.producer.commit_transaction if commits else self.producer.abort_transaction
-        try:
-            end(TIMEOUT_S)
-        except KafkaException as error:
-            raise Refused from error
-
-
-class JavaProducer:
-    def __init__(self, process, id):
-        self.process = process
-        self.id = id
+    def __init__(self, client, id, *, checks_sends):
+        self._client = client
+        self._id = id
+        self._checks_sends = checks_sends
+        self._was_refused = False
         self._run("start")
 
     def write(self, value):
-        self._run(f"write {value}")
+        if self._was_refused:
+            self._recover()
+        self._run("begin")
+        if self._checks_sends:
+            self._run("write", value)
+            return
+        # franz-go asks for a commit only if one of the writes has succeeded. Earlier transactions
+        # write no copy, so that none of them hangs in that topic.
+        if value.startswith("later"):
+            self._run("copy", value)
+        self._run("send", value)
 
     def end(self, *, commits):
         self._run("commit" if commits else "abort")
 
-    def _run(self, step):
-        print(self.id, step, file=self.process.stdin, flush=True)
-        result = self.process.stdout.readline()
-        assert result, "the program has exited"
-        if result != "ok\n":
-            raise Refused(result)
+    def _recover(self):
+        try:
+            self._run("abort")
+        except Refused:
+            self._run("start")
+        self._was_refused = False
+
+    def _run(self, step, value=""):
+        try:
+            self._client.run(self._id, step, value)
+        except Refused as refusal:
+            print(self._id, step, value, repr(refusal))
+            self._was_refused = True
+            raise
 
 
 @pytest.fixture
 def bootstrap(live_home):
-    yield ok(
-        "up", "-d", "-q", "--any-port", "--fresh", "--topic", f"orders:{IDS}", *CLUSTER
-    ).strip()
+    yield ok("up", "-d", "-q", "--any-port", "--fresh", "--topic", "copies:1", *CLUSTER).strip()
     ok("down", *CLUSTER)
 
 
-@pytest.fixture(
-    params=[
-        pytest.param("confluent-kafka", marks=pytest.mark.long),
-        pytest.param("java", marks=pytest.mark.java),
-    ]
-)
-def sweep(request, bootstrap, tmp_path):
+@pytest.fixture(params=[case(Confluent), case(AioKafka), case(Java), case(FranzGo)])
+def client(request, bootstrap, tmp_path):
     with contextlib.ExitStack() as stack:
-        start_producer = partial(ConfluentProducer, bootstrap)
-        if request.param == "java":
-            source = Path(tools.__file__).with_name("TransactionSteps.java")
-            command = tools.java(source.stem, bootstrap, classes=tools.compiled(source, tmp_path))
-            pipe = subprocess.PIPE
-            process = subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True)
-            stack.enter_context(process)
-            stack.callback(process.kill)
-            start_producer = partial(JavaProducer, process)
-        sweep = Sweep(start_producer, ids=IDS, seed=request.node.name)
-        stack.callback(sweep.producers.clear)
-        yield sweep
+        yield request.param(bootstrap, stack, tmp_path)
+
+
+def create_orders(bootstrap, **replicas):
+    admin = AdminClient({"bootstrap.servers": bootstrap})
+    admin.create_topics([NewTopic("orders", IDS, **replicas)])["orders"].result(TIMEOUT_S)
+    ok("status", "--wait-healthy", *CLUSTER)
 
 
 def committed_before_the_later_transactions():
@@ -132,20 +118,46 @@ def read_and_follow_the_steps(bootstrap, last_values):
     return read
 
 
-@pytest.mark.parametrize(
-    "commands",
-    [
-        pytest.param([], id="nothing"),
-        pytest.param(["restart-broker --all"], id="leader changes"),
-        pytest.param(["down", "up -d"], id="down and up"),
-    ],
-)
-def test_a_later_transaction_commits_its_own_records_and_no_others(sweep, bootstrap, commands):
-    sweep.write_before_the_fault()
-    for command in ("kill-broker --all --power-loss", "start-broker --all", *commands):
-        ok(*command.split(), *CLUSTER)
-    assert sweep.write_after_the_recovery() == (IDS // 2, 0)
+def check(sweep, bootstrap):
     last_values = {id: values[-1] for id, values in sweep.committed.items()}
     read = read_and_follow_the_steps(bootstrap, last_values)
     sweep.check(read, already_committed=committed_before_the_later_transactions())
     ok("status", "--wait-healthy", *CLUSTER)
+
+
+@pytest.mark.parametrize(
+    ("commands", "checks_sends"),
+    [
+        pytest.param([], True, id="nothing"),
+        pytest.param([], False, id="ignored sends"),
+        pytest.param(["restart-broker --all"], True, id="leader changes"),
+        pytest.param(["down", "up -d"], True, id="down and up"),
+    ],
+)
+def test_a_later_transaction_commits_its_own_records_and_no_others(
+    client, bootstrap, commands, checks_sends, request
+):
+    create_orders(bootstrap, replication_factor=3)
+    start_producer = partial(Producer, client, checks_sends=checks_sends)
+    sweep = Sweep(start_producer, ids=IDS, seed=request.node.name)
+    sweep.write_before_the_fault()
+    for command in ("kill-broker --all --power-loss", "start-broker --all", *commands):
+        ok(*command.split(), *CLUSTER)
+    assert sweep.write_after_the_recovery() == (IDS // 2, 0)
+    check(sweep, bootstrap)
+
+
+def test_a_program_that_ignores_its_sends_commits_no_aborted_record(client, bootstrap, request):
+    """Only `orders` loses records. The producers keep their ids, so TXN-15 refuses their writes
+    where an abort marker is lost."""
+    create_orders(bootstrap, replica_assignment=[[1]] * IDS)
+    sweep = Sweep(partial(Producer, client, checks_sends=False), ids=IDS, seed=request.node.name)
+    sweep.write_before_the_fault()
+    ok("kill-broker", "1", "--power-loss", *CLUSTER)
+    ok("start-broker", "1", *CLUSTER)
+    # An old producer whose last batch is lost gets OUT_OF_ORDER_SEQUENCE_NUMBER. TXN-15 does not
+    # cover that error, and aiokafka then commits the transaction without the record.
+    uses_old_producers = not isinstance(client, AioKafka)
+    refusals = sweep.write_after_the_recovery(uses_old_producers=uses_old_producers)
+    check(sweep, bootstrap)
+    assert any(refusals), "the power loss has affected no producer"
