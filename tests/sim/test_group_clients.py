@@ -2,6 +2,7 @@
 
 import pytest
 
+from kcluster.core.broker.confirmation_wait import ConfirmationWait
 from kcluster.core.coordinators.groups.sessions import SessionDeadlines
 from kcluster.guarantee_checks.observations import InvariantViolated
 from kcluster.sim.simulation import Simulation
@@ -32,6 +33,8 @@ def test_groups_survive_the_faults_of_a_seed(seed):
 
 def test_a_coordinator_that_removes_members_right_after_a_pause_is_noticed(monkeypatch):
     monkeypatch.setattr(SessionDeadlines, "on_stall", lambda self, turn, gap_ms: None)
+    # Otherwise a broker that was fenced gives up its groups before it looks at their sessions.
+    monkeypatch.setattr(ConfirmationWait, "select_events", lambda self, events: events)
     with pytest.raises(InvariantViolated, match="unheard-member"):
         for seed in range(2, 20):
             Simulation(seed, kinds=("pause",), groups=2, topics={"orders": 1}, fault_ms=8000).run()

@@ -17,7 +17,7 @@ import pytest
 from kcluster.wire import consumer_protocol
 from kcluster.wire.apis import APIS
 from kcluster.wire.codec.fields import Message, Struct, fields_of, flexible_versions, valid_versions
-from kcluster.wire.codec.types import NO_VERSIONS, ZERO_UUID, WireType, version_range
+from kcluster.wire.codec.types import NO_VERSIONS, OWN_TAG, ZERO_UUID, WireType, version_range
 from kcluster.wire.records import (
     consumer_group_records,
     group_records,
@@ -92,7 +92,7 @@ def compare(
     cls: type[Struct], field_definitions: list[dict[str, Any]], common: dict[str, Any]
 ) -> int:
     """Assert that the fields and their order are the same. Returns the number of fields."""
-    fields = fields_of(cls)
+    fields = [field for field in fields_of(cls) if field.tag != OWN_TAG]
     names = [RELEASED_NAMES.get((cls.__name__, field.name), field.name) for field in fields]
     assert names == [snake_case(fact["name"]) for fact in field_definitions]
     count = 0
