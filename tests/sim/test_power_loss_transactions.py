@@ -90,10 +90,7 @@ class Producer:
         self.current = ProducerIdAndEpoch(-1, -1)
         self._initialize()
 
-    def write(self, value):
-        if self.version == 1:
-            request = add(self.current, self.partition)
-            self._ask(self._coordinator, replace(request, v3_and_below_transactional_id=self.id), 3)
+    def produce_request(self, value):
         data = batch(
             value.encode(),
             producer_id=self.current.id,
@@ -103,8 +100,14 @@ class Producer:
         )
         request = replace(produce(data=data), transactional_id=self.id)
         request.topic_data[0].partition_data[0].index = self.partition
+        return request
+
+    def write(self, value):
+        if self.version == 1:
+            request = add(self.current, self.partition)
+            self._ask(self._coordinator, replace(request, v3_and_below_transactional_id=self.id), 3)
         try:
-            self._ask(self._leader, request, 9 if self.version == 1 else 12)
+            self._ask(self._leader, self.produce_request(value), 9 if self.version == 1 else 12)
         except Refused:
             if self.aborts_after_refusal:
                 self.end(commits=False)
@@ -240,6 +243,27 @@ def test_a_transaction_with_a_refused_write_can_only_be_aborted(version, moves_c
     producer.end(commits=True)
     brokers.sim.run(500)
     assert brokers.committed_values(0) == ["next"]
+
+
+def test_a_refusal_that_an_abort_has_overtaken_does_not_reach_the_next_transaction():
+    brokers = Brokers(1, replicas=[2])
+    producers = (Producer(brokers, 1, id) for id in range(12))
+    producer = next(each for each in producers if each._coordinator() != 2)
+    producer.write("open")
+    brokers.restart([2], brokers.sim.stop)
+    brokers.restart([2], brokers.sim.lose_power)
+    late = MessageLoss(("KafkaResponse",), producer._coordinator(), 2, late_us=(400_000, 400_000))
+    brokers.sim.network.losses.append(late)
+    # The producer gives up on a write while the leader waits for the second response.
+    connection = SimClient(brokers.sim, "closed", ClientHistory())
+    connection.send_request(SimRequest(2, producer.produce_request("given up"), 9), lambda _: None)
+    brokers.sim.run(450)
+    producer.end(commits=False)
+    brokers.sim.run(20)
+    producer.write("next")
+    producer.end(commits=True)
+    brokers.sim.run(1000)
+    assert brokers.committed_values(producer.partition) == ["next"]
 
 
 def test_an_old_version_of_the_commit_gets_an_error_that_it_knows():

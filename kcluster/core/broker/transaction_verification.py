@@ -58,6 +58,9 @@ UNCERTAIN = frozenset(
 )
 """Errors that say nothing about the transaction. The client has to repeat its request."""
 
+OnResults = Callable[["Turn", dict[TopicPartition, ErrorCode]], None]
+"""(turn, results): the transaction coordinator's error code for each partition, also NONE."""
+
 LOST_MARKER = ErrorCode.UNKNOWN_PRODUCER_ID
 """The result for a transaction that TXN-15 refuses. The coordinator never responds with this error.
 Each API turns it into an error after which its client aborts, and goes on."""
@@ -115,15 +118,23 @@ class TransactionVerifier(msgspec.Struct, eq=False):
             verify_only=not adds,
         )
 
-        def on_results(later_turn: Turn, results: dict[TopicPartition, ErrorCode]) -> None:
+        def resolve(later_turn: Turn, results: dict[TopicPartition, ErrorCode]) -> None:
             errors: dict[TopicPartition, ErrorCode] = {}
             for tp, guard in guards.items():
                 if error := self._resolve_guard(tp, producer.id, guard, results[tp]):
                     errors[tp] = error
-            if LOST_MARKER in errors.values():
-                self._forbid_commit(later_turn, coordinator, transaction, errors, done)
+            done(later_turn, errors)
+
+        def on_results(later_turn: Turn, results: dict[TopicPartition, ErrorCode]) -> None:
+            refused = [
+                tp
+                for tp, guard in guards.items()
+                if self._final_error(tp, producer.id, guard, results[tp]) == LOST_MARKER
+            ]
+            if refused:
+                self._forbid_commit(later_turn, coordinator, transaction, refused, results, resolve)
             else:
-                done(later_turn, errors)
+                resolve(later_turn, results)
 
         self._ask(turn, coordinator, transaction, guards, on_results)
 
@@ -132,19 +143,22 @@ class TransactionVerifier(msgspec.Struct, eq=False):
         turn: Turn,
         coordinator: int,
         transaction: AddPartitionsToTxnTransaction,
-        errors: dict[TopicPartition, ErrorCode],
-        done: OnVerified,
+        refused: Collection[TopicPartition],
+        results: dict[TopicPartition, ErrorCode],
+        resolve: OnResults,
     ) -> None:
-        """Have the coordinator store that the transaction must abort, and only then report the
-        refusals among `errors`. If that fails, the client gets the error of this request.
+        """Have the coordinator store that the transaction must abort. `resolve` then gets `results`
+        with the new ones for the refused partitions, whose guards stay until then.
 
         The first request cannot do this. Until its response, the records that are open in the log
-        may be those of the previous transaction, whose marker is still under way."""
+        may be those of the previous transaction, whose marker is still under way.
 
-        def on_results(later_turn: Turn, results: dict[TopicPartition, ErrorCode]) -> None:
-            done(later_turn, errors | {tp: error for tp, error in results.items() if error})
+        With version 1 of the protocol, the next transaction has the same epoch. So a late request
+        can hit it, if the producer has aborted meanwhile. That costs one more abort."""
 
-        refused = [tp for tp, error in errors.items() if error == LOST_MARKER]
+        def on_results(later_turn: Turn, new_results: dict[TopicPartition, ErrorCode]) -> None:
+            resolve(later_turn, results | new_results)
+
         forbidding = msgspec.structs.replace(transaction, verify_only=True, must_abort=True)
         self._ask(turn, coordinator, forbidding, refused, on_results)
 
@@ -154,7 +168,7 @@ class TransactionVerifier(msgspec.Struct, eq=False):
         coordinator: int,
         transaction: AddPartitionsToTxnTransaction,
         partitions: Collection[TopicPartition],
-        on_results: Callable[[Turn, dict[TopicPartition, ErrorCode]], None],
+        on_results: OnResults,
     ) -> None:
         """Send a request about these partitions. `on_results` gets an error code for each."""
 
@@ -178,26 +192,37 @@ class TransactionVerifier(msgspec.Struct, eq=False):
                 return state.leader
         raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
 
+    def _final_error(
+        self, tp: TopicPartition, producer_id: int, guard: VerificationGuard, error: ErrorCode
+    ) -> ErrorCode:
+        """Return what the transaction coordinator's result for one partition means for the write.
+        It is CONCURRENT_TRANSACTIONS if the coordinator agreed, but the guard has been removed."""
+        if error:
+            return error
+        if self._guards_of(tp).get(producer_id) is not guard:
+            # The transaction has ended, or the log was truncated. When the client repeats its
+            # request, the result is certain.
+            return ErrorCode.CONCURRENT_TRANSACTIONS
+        if _may_have_lost_marker(self._state.replicas[tp], producer_id):
+            # The coordinator has the partition in the transaction, so the abort will reach it.
+            return LOST_MARKER
+        return ErrorCode.NONE
+
     def _resolve_guard(
         self, tp: TopicPartition, producer_id: int, guard: VerificationGuard, error: ErrorCode
     ) -> ErrorCode:
-        """Apply the transaction coordinator's result for one partition to its verification guard,
-        and return the final error code. It is CONCURRENT_TRANSACTIONS if the coordinator agreed,
-        but the guard has been removed meanwhile."""
-        replica = self._state.replicas.get(tp)
-        guards = replica.log.producers.transactions.guards if replica is not None else {}
-        if replica is None or guards.get(producer_id) is not guard:
-            # The transaction has ended, or the log was truncated. When the client repeats its
-            # request, the result is certain.
-            return error or ErrorCode.CONCURRENT_TRANSACTIONS
-        if not error and _may_have_lost_marker(replica, producer_id):
-            # The coordinator has the partition in the transaction, so the abort will reach it.
-            error = LOST_MARKER
-        if error:
-            del guards[producer_id]
-        else:
+        """Return the final error code for one partition, and verify or remove its guard."""
+        error = self._final_error(tp, producer_id, guard, error)
+        guards = self._guards_of(tp)
+        if not error:
             guard.is_verified = True
+        elif guards.get(producer_id) is guard:
+            del guards[producer_id]
         return error
+
+    def _guards_of(self, tp: TopicPartition) -> dict[int, VerificationGuard]:
+        replica = self._state.replicas.get(tp)
+        return replica.log.producers.transactions.guards if replica is not None else {}
 
 
 def _may_have_lost_marker(replica: Replica, producer_id: int) -> bool:
