@@ -33,9 +33,9 @@ SNAPSHOT_MS: Final = 1_000
 """How often the metrics of the processes are renewed."""
 GROUPS_S: Final = 5.0
 """How often the consumer groups and the other readers are described anew, for their lag."""
-OUTAGE_GROUPS_MS: Final = 1_000
-"""How long the first metrics wait for the groups while a broker that they need is down. The usual
-timeout would use up the 10 s that Prometheus allows for a scrape."""
+OUTAGE_GROUPS_MS: Final = 5_000
+"""How long the first metrics wait for the groups while a broker that they need is down. It is
+enough for an election. The usual timeout would use up the 10 s that Prometheus gives a scrape."""
 
 
 @contextlib.contextmanager
@@ -92,6 +92,7 @@ class ClusterCollector:
         self._watch = watch(cluster, interval_ms=SNAPSHOT_MS)
         self._snapshot: ClusterSnapshot = self._watch.next_update().snapshot
         self._groups: list[Group] = []
+        self.has_described_groups = False
         self._cluster = cluster
         self._readers: list[Reader] = []
         self._ended = threading.Event()
@@ -104,7 +105,7 @@ class ClusterCollector:
 
     def __enter__(self) -> ClusterCollector:
         timeout_ms = OUTAGE_GROUPS_MS if _lacks_leader_for_groups(self._snapshot) else GROUPS_MS
-        self._groups = self._describe_groups(timeout_ms)
+        self._renew_groups(timeout_ms)
         self._readers = self._describe_readers()
         for thread in self._threads:
             thread.start()
@@ -136,7 +137,7 @@ class ClusterCollector:
 
     def _refresh_groups(self) -> None:
         while not self._ended.wait(GROUPS_S):
-            self._groups = self._describe_groups(GROUPS_MS)
+            self._renew_groups(GROUPS_MS)
 
     def _refresh_readers(self) -> None:
         while not self._ended.wait(GROUPS_S):
@@ -152,18 +153,19 @@ class ClusterCollector:
             return groupless_readers(control, servers)
         return []
 
+    def _renew_groups(self, timeout_ms: int) -> None:
+        """Keep the last known groups if a broker does not respond."""
+        with contextlib.suppress(KclusterError):
+            self._groups = self._describe_groups(timeout_ms)
+            self.has_described_groups = True
+
     def _describe_groups(self, timeout_ms: int) -> list[Group]:
-        """Return the current groups, or the last known ones if no broker responds."""
         # No group exists before this topic does. A client cannot tell a missing topic from a hidden
         # one, so it would wait for every broker in Metadata, also for one that has just died.
         if not any(partition.topic == OFFSETS_TOPIC for partition in self._snapshot.partitions):
             return []
-        with (
-            contextlib.suppress(KclusterError),
-            connect_admin(self._target, timeout_ms, client_id=MONITORING_CLIENT_ID) as admin,
-        ):
+        with connect_admin(self._target, timeout_ms, client_id=MONITORING_CLIENT_ID) as admin:
             return admin.describe_groups()
-        return self._groups
 
 
 def _lacks_leader_for_groups(snapshot: ClusterSnapshot) -> bool:

@@ -186,11 +186,14 @@ class ClusterWatch(ZmqClient):
         return process_table.is_suspended(self._pid) or not process_table.is_alive(self._pid)
 
     def _can_build_snapshot(self, now_s: float) -> bool:
-        """Return whether a snapshot can be built: all processes have responded once, or have had
-        enough time to respond."""
+        """Return whether a snapshot can be built: all processes have responded once and the
+        metadata has arrived, or they have had enough time for that."""
         if self._description is None:
             return False
-        if self._seen_s or all(source.expected for source in self._sources.values()):
+        has_all_pushes = all(source.expected for source in self._sources.values())
+        # Without the coordinator, the metadata comes from the brokers, after their first pushes.
+        awaits_image = self._image is None and bool(self._sources)
+        if self._seen_s or (has_all_pushes and not awaits_image):
             return True
         first_s = min((source.requested_s for source in self._sources.values()), default=now_s)
         return now_s - first_s > max(self._interval_ms / 1000, 1.0)

@@ -41,6 +41,10 @@ def metrics(
     if once:
         with ClusterCollector(cluster) as collector:
             output.print_document(generate_latest(collector).decode().rstrip())
+            if not collector.has_described_groups:
+                output.warning(
+                    "the metrics of consumer groups are missing: a broker did not respond"
+                )
         return
     with serve_metrics(cluster, port, host) as (url, collector):
         output.print_line(url)
