@@ -159,7 +159,8 @@ def _damage_error(path: Path, why: str) -> UsageError:
     }
     hint = (
         f"to keep the data, repair the file, or run `{write_command(path, replacement)}` and start"
-        " the cluster with all the options that it had, such as --auth and -X;"
+        " the cluster with all the options that it had, such as --auth and -X"
+        ' (for --like-kafka 3.9, add "like_kafka":"3.9" to the file);'
         f" to delete the cluster instead, run `rm -r {shlex.quote(str(directory))}`"
     )
     return UsageError(f"{path} is damaged", why, hint)

@@ -403,10 +403,14 @@ def sync_file(fd: int) -> None:
 
 
 def sync_directory(directory: str | Path) -> None:
-    """Make the names in a directory durable."""
+    """Make the names in a directory durable, if its file system can do that."""
     fd = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
     try:
         sync_file(fd)
+    except OSError as error:
+        # Some network and shared file systems cannot sync a directory: see EINVAL in fsync(2).
+        if error.errno not in (errno.EINVAL, errno.ENOTSUP):
+            raise
     finally:
         os.close(fd)
 

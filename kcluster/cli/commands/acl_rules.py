@@ -180,7 +180,7 @@ def _check_host(text: str, option: str) -> None:
     host = text.strip()
     if is_malformed_subnet(host):
         what = f"{text!r} is not a subnet"
-        raise _input_error(what, SUBNET_NOTATION, f"{option} 127.0.0.0/8").about(text)
+        raise _input_error(what, SUBNET_NOTATION, f"{option} 10.0.0.0/8").about(text)
     if host != EVERYTHING and not parse_subnet(host):
         normalize_address(text, option)
 

@@ -15,6 +15,7 @@ its own, because the import takes 140 ms and much memory.
 
 from __future__ import annotations
 
+import contextlib
 import socket
 import subprocess
 import time
@@ -130,7 +131,8 @@ def ensure_certificate(
     certificate = read_certificate_info(directory)
     if is_users_own(directory) or (certificate is not None and certificate.is_good_for(hosts)):
         return
-    require_intact_ca(directory)
+    with contextlib.suppress(OSError):  # The issuer reports a file that it cannot read.
+        require_intact_ca(directory)
     result = subprocess.run(
         interpreter.python_command(ISSUER, str(directory), " ".join(addresses), *hosts),
         env=interpreter.child_environment(),
