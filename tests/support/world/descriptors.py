@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import resource
 import socket
 from collections.abc import Iterator
@@ -11,6 +12,7 @@ from contextlib import contextmanager
 @contextmanager
 def no_descriptor_left() -> Iterator[None]:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    gc.collect()  # Otherwise the garbage of an earlier test could free a descriptor in the block.
     with socket.socket() as probe:
         lowest = probe.fileno()
     resource.setrlimit(resource.RLIMIT_NOFILE, (lowest, hard))
