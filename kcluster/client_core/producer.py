@@ -217,6 +217,7 @@ class ProducerCore:
                 self.settings.batch_bytes,
                 now_ms,
             )
+            topic_state.recheck_sticky_partition()  # The partitions may be known already.
         return topic_state
 
     def flush(self, now_ms: int) -> None:
