@@ -115,3 +115,11 @@ def test_a_producer_can_wait_for_a_topic_that_it_has_dropped_as_idle(
         while producer._partition_count(topic):
             producer.poll(50)
         assert producer._writable_partitions(topic, 3000)
+
+
+def test_a_block_may_mix_named_partitions_with_records_without_a_key(
+    cluster: LiveCluster, topic: str, tmp_path: Path
+) -> None:
+    file = write_lines(tmp_path, [{"key": None, "value": "tea"}, in_partition(2)])
+    produce(f"{topic}-new", file)
+    assert len(stored(cluster, f"{topic}-new")) == 2
