@@ -3,23 +3,30 @@
 from __future__ import annotations
 
 import gc
+import os
 import resource
-import socket
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from pathlib import Path
 
 
 @contextmanager
 def no_descriptor_left() -> Iterator[None]:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     gc.collect()  # Otherwise the garbage of an earlier test could free a descriptor in the block.
-    with socket.socket() as probe:
-        lowest = probe.fileno()
-    resource.setrlimit(resource.RLIMIT_NOFILE, (lowest, hard))
+    # All open descriptors stay below the limit, so that closing one makes room for another.
+    highest = max(int(entry.name) for entry in Path("/dev/fd").iterdir())
+    resource.setrlimit(resource.RLIMIT_NOFILE, (min(highest + 1, soft), hard))
+    fillers = []
     try:
+        with suppress(OSError):
+            while True:
+                fillers.append(os.open(os.devnull, os.O_RDONLY))
         yield
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+        for filler in fillers:
+            os.close(filler)
 
 
 @contextmanager
