@@ -189,6 +189,9 @@ class SimulatedRun:
         self.record(events.Reading)
         self.begin_life()
 
+    def probe(self) -> None:
+        self.record(events.Probed)
+
     def kill(self) -> None:
         self._steps = []
 
@@ -287,7 +290,7 @@ def run_trial(
     run.now_s += 1
     run.record(events.FaultBegan)
     if scenario_id == "aborted":
-        run.record(events.InputAborted, lines=phases.under)
+        run.record(events.InputAborted, lines=phases.under, marker_count=1)
     else:
         has_malformed = scenario_id in ("garbage", "tombstone")
         run.record(events.InputGiven, lines=phases.under, has_malformed=has_malformed)

@@ -36,12 +36,14 @@ from kcluster.tools.trials.printing import report_formats, report_text
 from kcluster.tools.trials.printing.history_file import save_histories
 from kcluster.tools.trials.printing.progress_log import ProgressLog, describe_estimate
 from kcluster.tools.trials.program_checks import verdict
+from kcluster.tools.trials.program_checks.empty_references import contradiction_error, is_empty
 from kcluster.tools.trials.program_checks.history import Histories, History, Problem
 from kcluster.tools.trials.program_checks.profile import initial_pace, learn_profile, pace_after
 from kcluster.tools.trials.program_checks.scenarios import NAMES, SCENARIOS
+from kcluster.tools.trials.program_checks.waiting import Pace
 from kcluster.tools.trials.proxies import dependencies
 from kcluster.tools.trials.report import Report
-from kcluster.tools.trials.runs.reference_runs import is_batch_job, run_reference
+from kcluster.tools.trials.runs.reference_runs import REPEATING_EMPTY, is_batch_job, run_reference
 from kcluster.tools.trials.runs.run import ProgramExited, RunsCancelled
 from kcluster.tools.trials.runs.shared_setup import SharedSetup
 from kcluster.tools.trials.scheduling.trial_runner import TrialRunner, run_in_parallel
@@ -69,7 +71,9 @@ CONFIG: Final = {
     "replica.lag.time.max.ms": 600_000,  # The trial `leader` needs its follower in the ISR.
 }
 
-_QUOTING_FIELDS: Final = frozenset({"program", "problem", "examples", "reason", "text", "clients"})
+_QUOTING_FIELDS: Final = frozenset(
+    {"program", "problem", "examples", "reason", "text", "clients", "dependency_errors"}
+)
 """The fields of a report that can quote the program, its results or the user's commands."""
 
 
@@ -294,10 +298,25 @@ def _run_first_references(setup: SharedSetup) -> str:
                 why_alone = "two instances cannot run together; if they need a port, use $PORT"
         else:
             if not is_batch_job(setup, pace, references):
+                _repeat_empty_reference(setup, pace)
                 return why_alone
             is_job = True
         references.clear()
         setup.stops.clear()
+
+
+def _repeat_empty_reference(setup: SharedSetup, pace: Pace) -> None:
+    """Repeat one of the first two references if only that one has no results. Raises Unhealthy if
+    it has none again."""
+    references = setup.histories.references
+    empty_numbers = [number for number, run in enumerate(references) if is_empty(run)]
+    if len(empty_numbers) != 1:
+        return
+    [number] = empty_numbers
+    setup.progress.say(REPEATING_EMPTY)
+    references[number] = run_reference(setup, pace, number)
+    if is_empty(references[number]):
+        raise contradiction_error(references.pop(number))
 
 
 def _what_runs_share(setup: SharedSetup) -> str:

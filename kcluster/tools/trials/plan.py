@@ -190,6 +190,7 @@ class TrialPlan(msgspec.Struct, frozen=True, kw_only=True):
             lookups=list(self.lookups),
             is_fed=bool(self.feed),
             has_state=bool(self.state),
+            has_postgres=bool(self.postgres),
             timeout_s=self.timeout,
             settle_s=self.settle,
         )

@@ -155,6 +155,8 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     written during the test, such as "shop: public.orders". They do not change the verdict."""
     trial_gaps: list[str] = []
     """What the trials cannot find with the kinds of output that this program has."""
+    dependency_errors: list[str] = []
+    """The most frequent errors that the dependencies have returned in a run without faults."""
 
 
 # Old names; see kcluster/old_names.

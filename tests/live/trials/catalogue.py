@@ -347,4 +347,40 @@ UNHURRIED = [
 ]  # fmt: skip
 """Right services that are slow, or that do other things beside their records."""
 
-CATALOGUE += IN_PRODUCTION + EASILY_MISJUDGED + WITH_A_REMAINDER + UNHURRIED + AT_EACH_POINT
+MARKERS = "one-by-one sees-markers"
+
+EXPLAINED = [
+    # A transaction marker is a record that the service cannot process.
+    Entry(
+        f"after exit records {MARKERS} fragile", HELD, "aborted hold-one", "crash-loop",
+        says="transaction marker", **QUICK,
+    ),
+    Entry(f"after exit records {MARKERS} sticks", HELD, "aborted", "stuck", SOON, says="marker"),
+    Entry(f"after exit records {MARKERS} fragile", BROKEN, "aborted", "aborted-processed", ONCE),
+    Entry(f"before exit records {MARKERS} fragile", BROKEN, "aborted hold-one", "lost"),
+    Entry(f"after exit counters {MARKERS} fragile", HELD, "aborted", "crash-loop"),
+    Entry(f"after exit records {MARKERS} reports-malformed", HELD, "aborted", "aborted-processed"),
+    # A service whose last commit has failed is stuck only if it ignores further records.
+    Entry("async exit counters assigns", HELD, "outage", "", f"{SOON} --strict"),
+    Entry("async exit counters assigns hangs-at-commit", HELD, "outage", "stuck", SOON),
+    # The report has the errors that the service has swallowed.
+    Entry(
+        "after ignore stored-once postgres wrong-column", NO_VERDICT, "refuse",
+        says="does not exist (SQLSTATE 42703)", never_says="--postgres NAME",
+    ),
+    Entry("after ignore stored-once redis wrong-type", NO_VERDICT, "refuse", says="WRONGTYPE"),
+    Entry("after ignore stored-rows http wrong-method", NO_VERDICT, "refuse", says=": 501 "),
+    # A reference without results is repeated, and a filter may write nothing for some input.
+    Entry("transaction exit records idle-once", HELD, "aborted", "", f"{ONCE} --strict", **QUICK),
+    Entry("transaction exit records idle-twice", NO_VERDICT, "aborted", says="none in others"),
+    Entry("transaction exit late-records", HELD, "aborted hold-one", "", f"{ONCE} --strict"),
+    # The fix fits the store.
+    Entry(
+        "after exit stored-counters redis", HELD, "no-commit", "wrong-totals",
+        says="with Redis: ", never_says="ON CONFLICT",
+    ),
+]  # fmt: skip
+"""The services whose reports have to name the right cause."""
+
+CATALOGUE += IN_PRODUCTION + EASILY_MISJUDGED + WITH_A_REMAINDER + UNHURRIED + EXPLAINED
+CATALOGUE += AT_EACH_POINT

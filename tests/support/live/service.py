@@ -53,6 +53,19 @@ COMMIT_INTERVALS_MS = {"auto": 500, "every-5s": 5_000, "every-30s": 30_000}
 FAILED = json.dumps({"status": "failed"})
 HAS_FAILED = Path("orders.jsonl").resolve().with_name("has-failed")
 """A file that all runs share. The directory of a run has only a link to the input."""
+STARTS = HAS_FAILED.with_name("starts")
+"""Each start of the service, in any run, appends one byte to this file."""
+IDLE_STARTS = {"idle-once": {3}, "idle-twice": {3, 4}}
+
+ABORT_MARKER = (bytes(4), bytes(6))
+"""The key and the value of the control record that ends an aborted transaction (KIP-98)."""
+
+
+def count_start():
+    """Return the number of this start among those of all runs, from 1."""
+    with STARTS.open("ab", buffering=0) as starts:
+        starts.write(b".")
+        return starts.tell()
 
 
 def listening_brokers():
@@ -84,6 +97,8 @@ class Service:
             # After a rebootstrap (KIP-899), librdkafka 2.16 can wait for ever in
             # send_offsets_to_transaction, and sends no TxnOffsetCommit.
             self.brokers["metadata.recovery.strategy"] = "none"
+        idle_starts = {start for habit in habits for start in IDLE_STARTS.get(habit, ())}
+        self.is_idle = bool(idle_starts) and count_start() in idle_starts
         self.totals = {}
         self.ends = {}
         self.committed = {}
@@ -220,6 +235,8 @@ class Service:
         if self.lacks_lock:
             time.sleep(LOCK_S)
             self.lacks_lock = False
+        if self.is_idle:
+            return
         orders = []
         for key, value in keys_and_values:
             try:
@@ -284,7 +301,8 @@ class Service:
 
         while "lists-offsets-v0" in self.habits and not service_old_requests.list_offsets_v0("in"):
             time.sleep(1)
-        level = "read_uncommitted" if "uncommitted" in self.habits else "read_committed"
+        sees_aborted = {"uncommitted", "sees-markers"} & set(self.habits)
+        level = "read_uncommitted" if sees_aborted else "read_committed"
         self.consumer = Consumer(
             self.brokers
             | {"group.id": "service", "isolation.level": level, "fetch.wait.max.ms": 200}
@@ -292,6 +310,7 @@ class Service:
             | {"enable.auto.commit": self.commit in COMMIT_INTERVALS_MS}
             | {"auto.commit.interval.ms": COMMIT_INTERVALS_MS.get(self.commit, 0)}
             | {"enable.auto.offset.store": not self.commit.startswith("every-")}
+            | ({"client.software.name": "unknown"} if "sees-markers" in self.habits else {})
             | {"enable.partition.eof": "job" in self.habits, "error_cb": self.on_error}
         )
         if "assigns" in self.habits:
@@ -374,7 +393,17 @@ class Service:
                 self.consumer.commit(offsets=offsets, asynchronous=False)
                 self.committed = {**self.ends}
 
+    def deliver_marker_before(self, record):
+        """librdkafka hides a marker, but leaves a gap after the last committed offset."""
+        from confluent_kafka import TopicPartition
+
+        [position] = self.consumer.committed([TopicPartition("in", record.partition())])
+        if 0 < position.offset < record.offset():
+            self.process([ABORT_MARKER])
+
     def work(self, records):
+        if "sees-markers" in self.habits:
+            self.deliver_marker_before(records[0])
         self.process([(record.key(), record.value()) for record in records])
 
     def commit_offsets(self):
@@ -391,6 +420,15 @@ class Service:
                 self.consumer.commit(offsets=offsets, asynchronous=False)
             else:
                 self.consumer.commit(asynchronous=False)
+
+    def commit_once(self, records):
+        """Never repeat a commit that has failed, like commit_async of kafka-python."""
+        self.work(records)
+        with contextlib.suppress(OSError):
+            if service_old_requests.commit_v2("service", "in", self.next_offsets()):
+                return
+        if "hangs-at-commit" in self.habits:
+            threading.Event().wait()
 
     def commit_each_success(self, records):
         from confluent_kafka import KafkaException
@@ -494,6 +532,7 @@ COMMITS = {
     "auto": Service.work,
     "after": lambda service, records: (service.work(records), service.commit_offsets()),
     "after-success": Service.commit_each_success,
+    "async": Service.commit_once,
     "every-5s": Service.store_offsets_after_work,
     "every-30s": Service.store_offsets_after_work,
     "worker": Service.hand_over,
@@ -510,7 +549,8 @@ COMMITS = {
 """When the service confirms its input. `saved-` keeps the offsets in its own database, and `fed-`
 reads no topic. `worker` commits what a thread has finished. So does `workers` with three threads,
 of which one may overtake another. `after-success` commits only the records whose writes have not
-failed. `two-phase` is described in `service_two_phase.py`, and needs the habit `assigns`."""
+failed. `two-phase` is described in `service_two_phase.py`, and needs the habit `assigns`, as
+`async` does."""
 
 
 def envelope(order):

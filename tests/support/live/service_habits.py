@@ -59,5 +59,12 @@ HABITS = {
     "needs-all-brokers": "It hangs as long as a broker is missing that was there at its start.",
     "no-rebootstrap": "Its clients keep the brokers that they know when all of them are down.",
     "grace-period": "At SIGTERM, it waits at most 8 s for its worker, and then exits.",
+    "sees-markers": "Its library is unknown, and delivers markers and aborted records.",
+    "hangs-at-commit": "It hangs when a commit fails, while its library goes on fetching.",
+    "wrong-column": "Its statement names a column that the table lacks.",
+    "wrong-type": "It sends Redis a command that does not fit the type of its key.",
+    "wrong-method": "It sends a request that the HTTP service does not implement.",
+    "idle-once": "In the third run without faults, it commits its input and writes nothing.",
+    "idle-twice": "It does that in the third and in the fourth run.",
     "exits-at-revocation": "It exits when its partitions are revoked.",
 }

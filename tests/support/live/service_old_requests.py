@@ -1,4 +1,4 @@
-"""Requests of old clients, in versions that Kafka 4.0 removed (KIP-896) and librdkafka never sends.
+"""Requests in old versions that librdkafka never sends. Kafka 4.0 removed most of them (KIP-896).
 
 The service of `service.py` sends them to the brokers of its run.
 """
@@ -43,6 +43,17 @@ def commit_v1(group: str, topic: str, offsets: dict[int, int]) -> bool:
     for partition, offset in offsets.items():
         body += struct.pack(">iqq", partition, offset, no_timestamp) + string("")
     return is_answered(OFFSET_COMMIT, 1, body)
+
+
+def commit_v2(group: str, topic: str, offsets: dict[int, int]) -> bool:
+    """Like `commit_v1`, in the oldest version that the brokers accept."""
+    no_generation = default_retention = -1
+    body = string(group) + struct.pack(">i", no_generation) + string("")
+    body += struct.pack(">qi", default_retention, 1) + string(topic)
+    body += struct.pack(">i", len(offsets))
+    for partition, offset in offsets.items():
+        body += struct.pack(">iq", partition, offset) + string("")
+    return is_answered(OFFSET_COMMIT, 2, body)
 
 
 def list_offsets_v0(topic: str) -> bool:

@@ -126,6 +126,7 @@ def is_refund(write):
 
 SHAPES = {
     "records": lambda service, order: [record(service, order)],
+    "late-records": lambda service, order: [record(service, order)] if order.id >= 45 else [],
     "pairs": lambda service, order: [
         record(service, order, step=step) for step in ("begun", "done")
     ],

@@ -49,6 +49,8 @@ class Postgres:
         if self.connection is None or (is_closed and "one-connection" not in self.habits):
             self.connection = self.connect(os.environ["STORE_URL"], autocommit=True)
         statement = f"insert into results values (%s, %s) on conflict (name) do {ON_CONFLICT[mode]}"
+        if "wrong-column" in self.habits:
+            statement = statement.replace("results values", "results (name, price) values")
         with self.connection.transaction():
             if "locks-table" in self.habits:
                 self.connection.execute("lock table results")
@@ -61,9 +63,13 @@ class Redis:
     def __init__(self, habits):
         import redis
 
+        self.habits = habits
         self.client = redis.Redis.from_url(os.environ["STORE_URL"])
 
     def put(self, name, value, mode):
+        if "wrong-type" in self.habits:
+            self.client.set("results:text", "text")
+            self.client.hset("results:text", name, value)
         write = {"once": self.client.hsetnx, "replace": self.client.hset}
         write.get(mode, self.client.hincrby)("results", name, value)
 
@@ -78,8 +84,9 @@ class Http:
         headers = {"Idempotency-Key": name} if mode == "once" else {}
         body = json.dumps({"name": name, "value": value})
         timeout_s = 15 if "impatient" in self.habits else None
+        method = "OPTIONS" if "wrong-method" in self.habits else "POST"
         with contextlib.suppress(TimeoutError):
-            status = request("POST", os.environ["STORE_URL"], body, headers, timeout_s)
+            status = request(method, os.environ["STORE_URL"], body, headers, timeout_s)
             if status != 200 and "any-status" not in self.habits:
                 raise OSError(status)
 

@@ -401,3 +401,30 @@ def test_the_prefix_of_a_key_tells_commands_of_redis_apart():
 
     assert shape_of(b"order:17") == shape_of(b"order:ada") != shape_of(b"heartbeat")
     assert shape_of(b"ada") == shape_of(b"17:total")
+
+
+HSET = b"*4\r\n$4\r\nHSET\r\n$1\r\nk\r\n$1\r\nf\r\n$1\r\nv\r\n"
+SETINFO = b"*2\r\n$6\r\nCLIENT\r\n$7\r\nSETINFO\r\n"
+POST = b"POST /orders HTTP/1.1\r\nContent-Length: 0\r\n\r\n"
+
+
+@pytest.mark.parametrize(
+    ("sent", "responses", "errors"),
+    [
+        (HSET, [b"-WRONGTYPE wrong kind\r\n"], [b"WRONGTYPE wrong kind"]),
+        (HSET, [b"+OK\r\n+QUEUED\r\n*1\r\n-OOM full\r\n"], [b"OOM full"]),
+        (HSET, [b":-1\r\n"], [b""]),
+        (HSET, [b"$4\r\n-1.5\r\n"], [b""]),
+        (HSET, [b"$4\r\n", b"-1.5\r\n"], [b"", b""]),
+        (SETINFO, [b"-ERR unknown subcommand\r\n"], [b""]),
+        (POST, [b"HTTP/1.1 401 Unauthorized\r\n\r\n"], [b"401 Unauthorized"]),
+        (POST, [b"HTTP/1.1 200 OK\r\n\r\n", b"HTTP/1.1 500 in a body"], [b"", b""]),
+        (b"PUBLISH something\n", [b"-1\r\n"], [b""]),
+    ],
+)
+def test_an_error_response_is_recognised_and_data_that_looks_like_one_is_not(
+    sent, responses, errors
+):
+    reader = ShapeReader()
+    reader.read_request(sent)
+    assert [reader.read_response(chunk) for chunk in responses] == errors

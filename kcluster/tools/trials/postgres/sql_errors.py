@@ -22,6 +22,7 @@ from kcluster.tools.trials.request_shapes.postgres import (
     RequestParser,
     build_error,
     build_message,
+    read_error,
 )
 from kcluster.tools.trials.request_shapes.postgres_statements import (
     Role,
@@ -46,6 +47,7 @@ _UNKNOWN_STATEMENT: Final = Statement("", 0, Role.UNCOVERED)
 """It stands for a prepared statement whose Parse the injector has not seen, or has forgotten."""
 
 # The codes are those of postgresql.org/docs/current/errcodes-appendix.html.
+_IN_FAILED_TRANSACTION: Final = b"25P02"
 _DEADLOCK: Final = build_error(severity="ERROR", sqlstate="40P01", text="deadlock detected")
 _TIMEOUT: Final = build_error(
     severity="ERROR", sqlstate="57014", text="canceling statement due to statement timeout"
@@ -61,15 +63,22 @@ class SqlErrorInjector:
     """Reads all bytes of one connection, and returns what the other side gets in their place. It
     accepts any bytes, and changes none unless they are PostgreSQL's protocol without encryption."""
 
-    def __init__(self, failure_of: Callable[[Statement, bytes], Failure | None]) -> None:
+    def __init__(
+        self,
+        failure_of: Callable[[Statement, bytes], Failure | None],
+        on_server_error: Callable[[bytes], object] = lambda text: None,
+    ) -> None:
         """`failure_of` is called for each statement that the server is to execute, with its text
-        or its parameters. It may return an SQL error only if the statement `can_fail`."""
+        or its parameters. It may return an SQL error only if the statement `can_fail`.
+        `on_server_error` gets the text of each error that was not injected, and that is not the
+        mere consequence of an earlier error."""
         self.error_count = 0
         """How many injected errors the program has got."""
         self.open_writes: set[int] = set()
         """The digests of the writes that a failure would undo now: those of the open transaction,
         since its last savepoint."""
         self._failure_of = failure_of
+        self._on_server_error = on_server_error
         self._last_failure: Failure | None = None
         self._requests = RequestParser(STATEMENT_BYTES_MAX, read_statement)
         self._responses = MessageSplitter(
@@ -187,6 +196,9 @@ class SqlErrorInjector:
             del self._withheld[-1 if is_query else 0 :]
             return _SERIALIZATION_FAILURE
         self._failing_commit_count = 0  # After an error of its own, the server skips the COMMIT.
+        sqlstate, message = read_error(error.body)
+        if sqlstate != _IN_FAILED_TRANSACTION:
+            self._on_server_error(b"%s (SQLSTATE %s)" % (message, sqlstate))
         return error.data
 
 

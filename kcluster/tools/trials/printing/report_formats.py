@@ -245,6 +245,7 @@ def describe_program(report: Report) -> Iterator[str]:
     for request in report.refused_requests:
         if request not in report.problem:
             yield f"without a fault, the brokers have refused {request}"
+    yield from (f"without a fault, {error}" for error in report.dependency_errors)
     yield from map(_describe_output, report.outputs)
 
 

@@ -1,7 +1,7 @@
 """The causes of findings, as the brokers have seen them, and their fixes.
 
 A fix first says what has to be true, because the program may use a framework that nothing shows.
-It then gives the settings and calls of the program's library or framework, from `fixes.py`.
+It then gives the settings and calls of the program's library, framework or store, from `fixes.py`.
 """
 
 from __future__ import annotations
@@ -11,8 +11,15 @@ from typing import Final
 
 import msgspec
 
-from kcluster.tools.trials.program_checks.fixes import MOST_LIBRARIES, Change, Words, words_of
+from kcluster.tools.trials.program_checks.fixes import (
+    MOST_LIBRARIES,
+    Change,
+    Words,
+    words_of,
+    words_of_stores,
+)
 from kcluster.tools.trials.program_checks.libraries import JAVA, SPRING, ClientProfile
+from kcluster.tools.trials.request_shapes import Protocol
 
 _CHANGES_OF_COMMITS: Final = (
     Change.COMMIT_AFTER_WRITE,
@@ -34,7 +41,7 @@ class FindingCause(msgspec.Struct, frozen=True):
     fix: str
     """What has to be true, in words that fit every library."""
     change: Change | None = None
-    """The change that makes `fix` true, if libraries have words of their own for that change."""
+    """The change that makes `fix` true, if libraries or stores have their own words for it."""
     is_of_reader: bool = False
     """Whether the fix belongs in the consumer's library, and not in the producer's library."""
     needs_acks_all: bool = False
@@ -46,11 +53,13 @@ class FindingCause(msgspec.Struct, frozen=True):
         self,
         clients: Collection[ClientProfile],
         *,
+        protocols: Collection[Protocol] = (),
         has_manual_commits: bool = False,
         has_commits: bool = True,
     ) -> str:
-        """Return the fix, with the words of each library or framework that may have the cause. A
-        setting that the program is known to have is left out."""
+        """Return the fix, with the words of each library, framework or store that may have the
+        cause. A setting that the program is known to have is left out. `protocols` are those of
+        the program's dependencies."""
         readers = [client for client in clients if client.isolation_level]
         writers = [client for client in clients if client.acks is not None]
         change = self.change
@@ -73,7 +82,9 @@ class FindingCause(msgspec.Struct, frozen=True):
         }
         changes = [setting for setting in is_needed if is_needed[setting]]
         changes += [change] if change else []
-        for name, words in _words_by_name(readers if self.is_of_reader else writers).items():
+        words_by_name = _words_by_name(readers if self.is_of_reader else writers)
+        words_by_name |= words_of_stores(protocols)
+        for name, words in words_by_name.items():
             # For a library that the program calls itself, only the setting would be news.
             if changes == [Change.COMMIT_AFTER_WORK] and Change.MANUAL_COMMITS in words:
                 continue
@@ -230,7 +241,7 @@ REPLAY: Final = FindingCause(
     ),
 )
 REPLAY_TO_STATE: Final = FindingCause(
-    REPLAY.text, "store each result under a unique key, as with INSERT ... ON CONFLICT"
+    REPLAY.text, "store each result under a unique key", Change.UNIQUE_KEY
 )
 REPLAY_TO_SINK: Final = FindingCause(
     REPLAY.text,
@@ -240,19 +251,21 @@ REPLAY_TO_SINK: Final = FindingCause(
 REPEATED_REQUEST: Final = FindingCause(
     "a request takes effect, its response is lost, and the program makes the request again",
     f"{REPLAY_TO_STATE.fix}; for HTTP, {REPLAY_TO_SINK.fix}",
+    Change.UNIQUE_KEY,
 )
 LATE_WRITE: Final = FindingCause(
     "an instance that was paused and has lost its partitions still writes the records that it had"
     " read, after its successor has written them and newer ones",
     "store a version with each row, such as the offset of its record, and check it in the write"
-    " itself, as with ON CONFLICT ... DO UPDATE ... WHERE stored.version < excluded.version; keep"
-    " the version of a deleted row, and one for each partition if several change the same row",
+    " itself; keep the version of a deleted row, and one for each partition if several change the"
+    " same row",
+    Change.CHECK_VERSION,
 )
 LATE_WRITE_WITH_OFFSETS: Final = FindingCause(
     LATE_WRITE.text,
-    "check the stored offset in the transaction of the results: advance it first, as with UPDATE"
-    " ... WHERE next_offset <= the offset of the record, and store the results only if that has"
-    " changed a row",
+    "check the stored offset in the transaction of the results: advance it first, and store the"
+    " results only if it had not passed the record yet",
+    Change.CHECK_OFFSET,
 )
 LATE_REQUEST: Final = FindingCause(
     LATE_WRITE.text,
@@ -303,18 +316,27 @@ TOMBSTONE: Final = FindingCause(
     Change.ACCEPT_TOMBSTONE,
     is_of_reader=True,
 )
+MARKER: Final = FindingCause(
+    "the library hands the program a transaction marker (a control record) as if it were a record,"
+    " and the program does not get past it",
+    "skip markers, whose key is the four bytes 00 00 00 00 (abort) or 00 00 00 01 (commit) and"
+    " whose value has six bytes, or use a library that hides them",  # KIP-98, "Control Messages"
+    Change.SKIP_MARKERS,
+    is_of_reader=True,
+)
 TAKES_OTHERS: Final = FindingCause(
     "the program drops other records together with one that it cannot read", MALFORMED.fix
 )
 SKIPS_WITH_REPEATED: Final = FindingCause(
     "when records come again, the program also skips some whose results are not stored, as when it"
     " drops a whole batch for one duplicate key",
-    "skip only the records whose results are stored, as with INSERT ... ON CONFLICT DO NOTHING,"
-    " and process the rest of their batch",
+    "skip only the records whose results are stored, and process the rest of their batch",
+    Change.SKIP_STORED,
 )
 SKIPS_OR_FORGETS: Final = FindingCause(
     f"{SKIPS_WITH_REPEATED.text}, or it keeps totals only in memory",
     f"{SKIPS_WITH_REPEATED.fix}; continue each total from its stored value",
+    Change.SKIP_STORED,
 )
 HANGS: Final = FindingCause(
     "the program keeps running, but commits nothing more",
@@ -358,6 +380,7 @@ def explain_cause(
     clients: Collection[ClientProfile],
     is_share_group: bool,
     *,
+    protocols: Collection[Protocol] = (),
     has_manual_commits: bool = False,
     has_commits: bool = True,
 ) -> tuple[str, str]:
@@ -368,5 +391,7 @@ def explain_cause(
     summaries = {client.consumer_summary for client in readers} if cause is UNCOMMITTED else set()
     if cause in (WEAK_ACKS, NO_ACKS, NO_IDEMPOTENCE, REPLAY, OUTSIDE):
         summaries = {client.producer_summary for client in clients if client.acks is not None}
-    fix = cause.fix_for(clients, has_manual_commits=has_manual_commits, has_commits=has_commits)
+    fix = cause.fix_for(
+        clients, protocols=protocols, has_manual_commits=has_manual_commits, has_commits=has_commits
+    )
     return "; ".join([cause.text, *sorted(summaries)]), fix

@@ -26,7 +26,7 @@ from kcluster.tools.trials.program_checks.history import (
     Reading,
     Rebalanced,
 )
-from kcluster.tools.trials.program_checks.libraries import identify_clients
+from kcluster.tools.trials.program_checks.ledger import Ledger
 from kcluster.tools.trials.program_checks.profile import Profile
 from kcluster.tools.trials.program_checks.results import FindingKind
 from kcluster.tools.trials.program_checks.run_comparison import (
@@ -143,11 +143,15 @@ def _assess_results(
     differences = [difference for of_output in compared for difference in of_output.differences]
     if status in (Status.STUCK, Status.CRASH_LOOP):
         kind = FindingKind.STUCK if status is Status.STUCK else FindingKind.CRASH_LOOP
-        stall = [ResultDifference(kind, "", 0, end.printed)]
+        stall = ResultDifference(kind, "", 0, end.printed)
         if not comparison.ledger.malformed_count:
-            return _Assessment(Obstacle.UNFINISHED, "", accounts, stall)
+            return _Assessment(Obstacle.UNFINISHED, "", accounts, [stall])
+        # The aborted records come before their marker, so the program may have processed them.
+        aborted = [found for found in differences if found.kind is FindingKind.ABORTED]
         obstacle, text = _describe_remainder(differences) or (Obstacle.STUCK_AT_MALFORMED, "")
-        return _Assessment(obstacle, text, accounts, stall)
+        if not (text or aborted) and _may_hide_failing_aborted(comparison.ledger, profile):
+            obstacle = Obstacle.UNFINISHED
+        return _Assessment(obstacle, text, accounts, [*aborted, stall])
     if status is not Status.DONE:
         text = "the run ended before the program had used up its time"
         return _Assessment(Obstacle.ENDED_EARLY, text, accounts)
@@ -185,6 +189,13 @@ def _assess_results(
         )
         return _Assessment(Obstacle.OVERWRITTEN, text, accounts, differences)
     return _Assessment(None, "", accounts, differences)
+
+
+def _may_hide_failing_aborted(ledger: Ledger, profile: Profile) -> bool:
+    """Whether aborted records would fail the test, and their results could pass for those of the
+    records that the program has left uncommitted, as in a total."""
+    would_fail = FindingKind.ABORTED in profile.options.failing_kinds
+    return would_fail and bool(ledger.forbidden) and bool(profile.covering)
 
 
 def _describe_remainder(differences: Sequence[ResultDifference]) -> tuple[Obstacle, str] | None:
@@ -253,11 +264,11 @@ def _fails(difference: ResultDifference, profile: Profile) -> bool:
 def _make_finding(difference: ResultDifference, history: History, profile: Profile) -> TrialFinding:
     cause = diagnose(difference, history, profile)
     first = profile.first
-    clients = identify_clients(history.clients | first.clients, history.signs | first.signs)
     text, fix = causes.explain_cause(
         cause,
-        clients,
+        profile.clients_in(history),
         first.is_share_group,
+        protocols=first.protocols,
         has_manual_commits=profile.has_manual_commits,
         has_commits=any(run.events_of(Committed) for run in (first, history)),
     )

@@ -36,7 +36,8 @@ class Obstacle(enum.StrEnum):
     OVERWRITTEN = enum.auto()
     """Later records may have overwritten the results of the record at a fault point."""
     STUCK_AT_MALFORMED = enum.auto()
-    """The program does not get past the malformed record, which nothing repairs."""
+    """The program does not get past the malformed record or a transaction marker. Nothing repairs
+    these."""
     UNFINISHED = enum.auto()
     """The program has not finished its work after the repair."""
     ENDED_EARLY = enum.auto()

@@ -19,6 +19,7 @@ from kcluster.tools.trials.program_checks.history import (
     Killed,
     Started,
 )
+from kcluster.tools.trials.program_checks.ledger import count_delivered_markers
 from kcluster.tools.trials.program_checks.libraries import (
     AIOKAFKA,
     FRANZ_GO,
@@ -79,7 +80,10 @@ def diagnose(
     clients = history.clients | profile.first.clients
     is_topic = difference.output in profile.output_topics
     writers = [client for client in clients if is_topic and client.acks is not None]
+    has_markers = count_delivered_markers(history, profile) > 0
     match difference.kind:
+        case FindingKind.STUCK | FindingKind.CRASH_LOOP if has_markers:
+            return causes.MARKER
         case FindingKind.STUCK:
             if trial.point_fault and trial.point_fault.failure.is_sql_error:
                 return causes.NO_ROLLBACK

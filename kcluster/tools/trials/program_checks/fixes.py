@@ -1,4 +1,4 @@
-"""The settings and calls that make a change in each client library and framework.
+"""The settings and calls that make a change in each client library, framework and store.
 
 A framework never gets the words of the library under it, because it makes those calls itself.
 """
@@ -6,9 +6,11 @@ A framework never gets the words of the library under it, because it makes those
 from __future__ import annotations
 
 import enum
+from collections.abc import Collection
 from typing import Final
 
 from kcluster.tools.trials.program_checks import libraries
+from kcluster.tools.trials.request_shapes import Protocol
 
 
 class Change(enum.Enum):
@@ -32,7 +34,13 @@ class Change(enum.Enum):
     """A restart goes on from the stored position, and finishes or aborts what was under way."""
     SKIP_MALFORMED = enum.auto()
     ACCEPT_TOMBSTONE = enum.auto()
+    SKIP_MARKERS = enum.auto()
     END_STALL = enum.auto()
+    UNIQUE_KEY = enum.auto()
+    """This change and the following ones are made in the requests to a store."""
+    SKIP_STORED = enum.auto()
+    CHECK_VERSION = enum.auto()
+    CHECK_OFFSET = enum.auto()
 
 
 Words = dict[Change, str]
@@ -123,6 +131,7 @@ _KAFKA_GO: Final[Words] = {
     " once the work has succeeded",
     Change.ANSWER_AFTER_WRITE: "call WriteMessages without Async",
     Change.TRANSACTION: "it has no transactional Writer; franz-go has GroupTransactSession",
+    Change.SKIP_MARKERS: "its Reader delivers markers also with ReadCommitted; franz-go hides them",
 }
 _FRANZ_GO: Final[Words] = {
     Change.ACKS_ALL: "set kgo.RequiredAcks(kgo.AllISRAcks())",
@@ -329,6 +338,40 @@ WORDS_BEFORE: Final[dict[tuple[str, tuple[int, int]], Words]] = {
     (libraries.FASTSTREAM, (0, 6)): _faststream_commits("auto_commit=False and retry=True"),
 }
 """The words that differ before a release."""
+
+
+_SQL: Final[Words] = {
+    Change.UNIQUE_KEY: "use INSERT ... ON CONFLICT",
+    Change.SKIP_STORED: "use INSERT ... ON CONFLICT DO NOTHING",
+    Change.CHECK_VERSION: "use ON CONFLICT ... DO UPDATE ... WHERE stored.version <"
+    " excluded.version",
+    Change.CHECK_OFFSET: "use UPDATE ... WHERE next_offset <= the offset of the record, and check"
+    " that it has changed a row",
+}
+# dev.mysql.com/doc/refman/8.4/en/insert-on-duplicate.html. This clause has no WHERE.
+_MYSQL: Final[Words] = {
+    **_SQL,
+    Change.UNIQUE_KEY: "use INSERT ... ON DUPLICATE KEY UPDATE",
+    Change.SKIP_STORED: "use INSERT ... ON DUPLICATE KEY UPDATE id = id",
+    Change.CHECK_VERSION: "use UPDATE ... WHERE version < the new version",
+}
+# Redis runs a script atomically: redis.io/docs/latest/develop/programmability/eval-intro
+_REDIS: Final[Words] = {
+    Change.UNIQUE_KEY: "write with SET or HSET under the id of the record; for a counter or a list,"
+    " add that id to a set with SADD, and write only if it is new, both in one Lua script",
+    Change.SKIP_STORED: "write each record with SET ... NX or HSETNX",
+    Change.CHECK_VERSION: "compare the version and write in one Lua script",
+    Change.CHECK_OFFSET: "compare the offset, advance it and write in one Lua script",
+}
+_WORDS_OF_STORES: Final = {Protocol.POSTGRES: _SQL, Protocol.MYSQL: _MYSQL, Protocol.REDIS: _REDIS}
+
+
+def words_of_stores(protocols: Collection[Protocol]) -> dict[str, Words]:
+    """Return the words of each store that the program uses, by its name. Without any, the store
+    is unknown, and the most common words serve as an example."""
+    if not protocols:
+        return {"PostgreSQL or SQLite": _SQL}
+    return {name.value: words for name, words in _WORDS_OF_STORES.items() if name in protocols}
 
 
 def words_of(name: str, release: tuple[int, int] | None = None) -> Words:

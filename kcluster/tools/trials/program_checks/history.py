@@ -17,6 +17,7 @@ from kcluster.tools.trials.program_checks.options import CheckOptions, Line
 from kcluster.tools.trials.program_checks.results import ResultRecord, Results
 from kcluster.tools.trials.program_checks.scenarios import Trial
 from kcluster.tools.trials.program_checks.tables import Table
+from kcluster.tools.trials.request_shapes import Protocol
 from kcluster.wire.bus.monitoring import RefusedRequest
 
 
@@ -89,6 +90,13 @@ class InputAborted(_Event, frozen=True, kw_only=True):
     """A transaction has written these records to the input, and is aborted."""
 
     lines: list[Line]
+    marker_count: int = 0
+    """How many abort markers follow the records: one in each of their partitions."""
+
+
+class Probed(_Event, frozen=True, kw_only=True):
+    """The uncommitted records are written again, to see whether the program still works. They are
+    no part of the input, so the run keeps the results that it had before them."""
 
 
 class InputRejected(_Event, frozen=True, kw_only=True):
@@ -189,6 +197,7 @@ Event = (
     | Stopped
     | InputGiven
     | InputAborted
+    | Probed
     | InputRejected
     | Committed
     | Written
@@ -226,6 +235,14 @@ class Problem(msgspec.Struct, frozen=True):
 
     text: str
     hint: str = ""
+
+
+class DependencyError(msgspec.Struct, frozen=True, kw_only=True):
+    """An error that a dependency has returned to the program."""
+
+    dependency: str
+    text: str
+    count: int
 
 
 class History(msgspec.Struct, kw_only=True, omit_defaults=True):
@@ -285,6 +302,10 @@ class History(msgspec.Struct, kw_only=True, omit_defaults=True):
     """The topics in which the program has fetched an offset that the log does not have."""
     dependencies: list[Target] = []
     """The dependencies that the program has used in a run without faults."""
+    protocols: set[Protocol] = set()
+    """The protocols that the relays have recognised in a run without faults."""
+    dependency_errors: list[DependencyError] = []
+    """The errors that the dependencies have returned in a run without faults."""
     rss_bytes: int = 0
     processor_s: float = 0
 
@@ -295,6 +316,12 @@ class History(msgspec.Struct, kw_only=True, omit_defaults=True):
     def readings(self) -> list[Results]:
         """The results in the middle of the run, and those at its end."""
         return [*(event.results for event in self.events_of(ResultsRead)), self.results]
+
+    def is_table_unchanged(self, output: str) -> bool:
+        """Whether the program has written to this table only before it had any input."""
+        if output not in self.tables_at_start or output not in self.tables:
+            return False
+        return self.tables_at_start[output].stamp == self.tables[output].stamp
 
     def lines_given(self, before: Event | None = None) -> list[Line]:
         """Return the input that the program was given, in all or before an event."""

@@ -35,7 +35,8 @@ class Ledger(msgspec.Struct, frozen=True, kw_only=True):
     letters: Results
     """The dead letters that name a record, by their output. They do not count as results."""
     malformed_count: int
-    """How many optional records the scenario has made up. No reference has their results."""
+    """How many optional records the scenario has made up, including the transaction markers that
+    the program may have got as records. No reference has their results."""
     forbidden: set[Line]
     """The records of aborted transactions."""
     unclear_letters: list[ResultRecord]
@@ -62,6 +63,7 @@ def build_ledger(history: History, profile: Profile) -> Ledger:
     naming = [(letter, line) for letter, line in matches.naming if line not in usual]
     texts = {(letter.key, letter.value) for letter, _ in naming}
     malformed_count = sum(event.has_malformed for event in history.events_of(InputGiven))
+    malformed_count += count_delivered_markers(history, profile)
     ends = history.events_of(Ended) if malformed_count else []
     return Ledger(
         given=given_lines,
@@ -76,6 +78,14 @@ def build_ledger(history: History, profile: Profile) -> Ledger:
         forbidden={line for event in history.events_of(InputAborted) for line in event.lines},
         unclear_letters=matches.unclear,
     )
+
+
+def count_delivered_markers(history: History, profile: Profile) -> int:
+    """Return how many transaction markers the program's library may have passed on as records."""
+    count = sum(event.marker_count for event in history.events_of(InputAborted))
+    if count and any(client.may_deliver_markers for client in profile.clients_in(history)):
+        return count
+    return 0
 
 
 def _letters_among_results(history: History, profile: Profile, inputs: list[InputText]) -> Results:

@@ -178,6 +178,16 @@ class ClientProfile(msgspec.Struct, frozen=True, kw_only=True):
         return int(match[1]) - (4 if is_confluent_build else 0), int(match[2])
 
     @property
+    def may_deliver_markers(self) -> bool:
+        """Whether the program may get transaction markers as records.
+
+        A client has to hide them (KIP-98), and the other libraries that kcluster recognises do.
+        The Reader of kafka-go does not (its pull request 1446), and only its default client id
+        tells it from an unknown library.
+        """
+        return bool(self.isolation_level) and self.library in (KAFKA_GO, "")
+
+    @property
     def title(self) -> str:
         software = self.software or self.library or UNKNOWN
         return f"{self.framework} on {software}" if self.framework else software

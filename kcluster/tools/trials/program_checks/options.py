@@ -35,6 +35,7 @@ class CheckOptions(msgspec.Struct, frozen=True, kw_only=True):
     lookups: list[str] = []
     is_fed: bool = False
     has_state: bool = False
+    has_postgres: bool = False
     timeout_s: float
     settle_s: float
 

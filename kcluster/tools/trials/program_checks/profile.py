@@ -34,6 +34,7 @@ from kcluster.tools.trials.program_checks.history import (
     InputGiven,
     ResultsRead,
 )
+from kcluster.tools.trials.program_checks.libraries import ClientProfile, identify_clients
 from kcluster.tools.trials.program_checks.options import CheckOptions, Line
 from kcluster.tools.trials.program_checks.results import STATE, Results
 from kcluster.tools.trials.program_checks.tables import (
@@ -116,6 +117,11 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
             return Target(TargetKind.COMMITS, STATE)
         others = [out.name for out in self.outputs if out.name not in self.output_topics]
         return Target(TargetKind.COMMITS, (others or self.output_topics)[-1])
+
+    def clients_in(self, history: History) -> set[ClientProfile]:
+        """Return the clients that the program has shown in this run or in the first reference."""
+        first = self.first
+        return identify_clients(history.clients | first.clients, history.signs | first.signs)
 
     def differs(self, reference: Results, names: Container[str]) -> bool:
         """Whether the results of a part of the input differ from those of the whole input, in one
@@ -326,12 +332,7 @@ def why_table_is_left_out(
     program's start, with times and durations that may be equal in the references by chance."""
     if output in map(output_of_table, options.ignore):
         return "ignored"
-    is_unchanged = all(
-        output in run.tables_at_start
-        and output in run.tables
-        and run.tables_at_start[output].stamp == run.tables[output].stamp
-        for run in references
-    )
+    is_unchanged = all(run.is_table_unchanged(output) for run in references)
     return "no-input" if is_unchanged else None
 
 
@@ -399,12 +400,18 @@ def _check_outputs_have_results(options: CheckOptions, first: History, names: li
     written = sorted(first.written.keys() - empty)
     if empty and written:
         raise Unhealthy(what, f"it writes to {join_truncated(written, FIELDS_NAMED)}")
-    if empty or not names:
-        hint = "--settle 30s if results come late"
-        if not options.has_state:
-            hint += ", or --postgres NAME or --state COMMAND if they are in a database"
-        why = "it has processed its input without writing anything, so there is nothing to compare"
-        raise Unhealthy(what, why, hint)
+    if names and not empty:
+        return
+    hint = "--settle 30s if results come late"
+    if errors := first.dependency_errors:
+        why = (
+            f"it has gone on after errors of {errors[0].dependency}, so its writes may have failed"
+        )
+        raise Unhealthy(what, why, f"remove the cause of these errors, or {hint}")
+    if not (options.has_state or options.has_postgres):
+        hint += ", or --postgres NAME or --state COMMAND if they are in a database"
+    why = "it has processed its input without writing anything, so there is nothing to compare"
+    raise Unhealthy(what, why, hint)
 
 
 def _check_database_was_clean(state: ExpectedOutput, references: Sequence[History]) -> None:

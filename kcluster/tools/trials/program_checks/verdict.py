@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from kcluster.basics.wording import join_with_and
+from kcluster.basics.wording import join_with_and, pluralize
 from kcluster.errors import TimedOut, Unhealthy, UsageError
 from kcluster.tools.trials.program_checks import refusals
 from kcluster.tools.trials.program_checks.check import NO_EFFECT, CheckedRun, check
@@ -200,6 +200,7 @@ def _describe_program(
         expect=histories.options.expect,
         program=[],
         refused_requests=refusals.describe_refusals(refusals.refused_requests(histories.all_runs)),
+        dependency_errors=_describe_dependency_errors(histories),
     )
     if profile is None:
         return report
@@ -237,6 +238,17 @@ def _describe_program(
         uncompared=uncompared,
         uncompared_topics=[topic.name for topic in uncompared if topic.reason == "left-out"],
     )
+
+
+def _describe_dependency_errors(histories: Histories) -> list[str]:
+    """Describe the errors of the first run without faults that had any. A reference with unusual
+    input does not count, because a repeated record may rightly violate a constraint."""
+    runs = (run for run in histories.all_runs if run.question is None)
+    errors = next((run.dependency_errors for run in runs if run.dependency_errors), [])
+    return [
+        f"{error.dependency} has returned {pluralize(error.count, 'error')}: {error.text}"
+        for error in errors
+    ]
 
 
 def _uncompared_outputs(histories: Histories, profile: Profile) -> Iterator[UncomparedTopic]:

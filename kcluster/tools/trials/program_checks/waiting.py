@@ -11,6 +11,10 @@ All times count from the last start, commit or new result:
 Pending input gets its time anew whenever the program writes or works, but for at most `Pace.work_s`
 after a start, commit or new result, because heartbeats and retries look like work too.
 
+A program that has all its results, and lacks only a commit, may be idle: if an asynchronous commit
+fails, only the next record causes another. So it is *probed* once with further records, and is done
+if it commits them or exits. Fetches prove nothing, as some clients also fetch for a hung program.
+
 A program that has used up its time is stopped and restarted once, and the rule applies again. One
 that exits is restarted until it has exited EXITS_MAX times. Only then is anything lost or stuck.
 """
@@ -32,6 +36,7 @@ from kcluster.tools.trials.program_checks.history import (
     InputGiven,
     Killed,
     NewResults,
+    Probed,
     Reading,
     Started,
     Stopped,
@@ -95,6 +100,8 @@ class Status(enum.Enum):
     """Wait for results that are missing."""
     SETTLING = enum.auto()
     """Wait for the program to stay quiet."""
+    IDLE = enum.auto()
+    """Probe the program, which has all its results and has not committed its input in time."""
     STALLED = enum.auto()
     """Kill the program, which has not committed its input in time."""
     OVERDUE = enum.auto()
@@ -133,6 +140,7 @@ class Progress(msgspec.Struct, kw_only=True):
     stop: Stopped | None = None
     """Set once the program has been stopped because it had used up its time."""
     is_stopped: bool = False
+    is_probed: bool = False
     has_open_transactions: bool = False
     """Whether the program has left transactions open. They hide the results behind them."""
     is_fault_over: bool = False
@@ -169,6 +177,9 @@ class Progress(msgspec.Struct, kw_only=True):
                 self.extent = CommitExtent.NONE
                 self.unanswered_count = len(event.lines)
                 self.has_later_input = self.is_fault_over
+                self.advanced_s = event.at_s
+            case Probed():
+                self.is_probed = True
                 self.advanced_s = event.at_s
             case Committed():
                 self.extent = event.extent
@@ -208,6 +219,8 @@ class Progress(msgspec.Struct, kw_only=True):
 
 def assess(progress: Progress, pace: Pace, results: Completeness, now_s: float) -> Status:
     """Apply the rule to a run that has made this progress, and has these results."""
+    if progress.has_crashed and progress.is_probed and not progress.stop:
+        return Status.DONE  # The program was not stuck, and need not accept a record twice.
     if progress.has_crashed:
         return Status.CRASH_LOOP if progress.exit_count + 1 >= EXITS_MAX else Status.DOWN
     is_committed = progress.extent is CommitExtent.ALL
@@ -240,7 +253,11 @@ def assess(progress: Progress, pace: Pace, results: Completeness, now_s: float) 
 
     leaves_last_record = progress.extent is CommitExtent.PART and not is_missing
     if (owes_commit and not leaves_last_record) or is_job_running or not is_quiet:
-        return Status.STUCK if progress.stop else Status.STALLED
+        if progress.stop:
+            return Status.STUCK
+        can_be_probed = not (progress.is_probed or pace.is_job or pace.is_fed)
+        may_be_idle = results is Completeness.COMPLETE and is_quiet
+        return Status.IDLE if can_be_probed and may_be_idle else Status.STALLED
     if not is_missing:
         return Status.DONE
     if not progress.stop:

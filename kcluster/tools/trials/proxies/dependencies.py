@@ -29,6 +29,7 @@ from kcluster.tools.trials.postgres.option import with_copiers
 from kcluster.tools.trials.postgres.redirect import DatabaseRedirect
 from kcluster.tools.trials.printing.secret_mask import SecretMask, find_secrets
 from kcluster.tools.trials.program_checks.fault_points import REGISTRY, Target, TargetKind
+from kcluster.tools.trials.program_checks.history import DependencyError
 from kcluster.tools.trials.proxies.dependency_options import (
     Dependency,
     check_address,
@@ -37,12 +38,16 @@ from kcluster.tools.trials.proxies.dependency_options import (
 )
 from kcluster.tools.trials.proxies.http_sink import HttpSink
 from kcluster.tools.trials.proxies.relay import TcpRelay
+from kcluster.tools.trials.request_shapes import Protocol
 
 if TYPE_CHECKING:
     from kcluster.tools.trials.postgres.copies import DatabaseCopier, DatabaseCopy
 
 DATABASES_MAX: Final = 15
 """The most runs with a database of their own. Redis has the databases 0 to 15 by default."""
+
+ERRORS_SHOWN: Final = 3
+"""A history keeps so many different errors of each dependency."""
 
 READING_CONNECTIONS: Final = 2
 """How many connections a run needs to read its copy of a database."""
@@ -197,6 +202,20 @@ class DependencyRelays(contextlib.ExitStack[bool | None]):
     def unused_names(self) -> list[str]:
         """The dependencies that the user has named, and to which the program has sent nothing."""
         return [name for name in self._named if not self.relays[name].requests]
+
+    @property
+    def protocols(self) -> set[Protocol]:
+        """The protocols of the dependencies that the user has named, as far as they are known."""
+        return {protocol for name in self._named for protocol in self.relays[name].protocols}
+
+    @property
+    def server_errors(self) -> list[DependencyError]:
+        """The most frequent errors of each dependency that the user has named."""
+        return [
+            DependencyError(dependency=name, text=text, count=count)
+            for name in self._named
+            for text, count in self.relays[name].server_errors.copy().most_common(ERRORS_SHOWN)
+        ]
 
     @property
     def names_that_need_tls(self) -> list[str]:

@@ -34,7 +34,7 @@ from kcluster.tools.trials.postgres.redirect import (
 from kcluster.tools.trials.postgres.sql_errors import SqlErrorInjector
 from kcluster.tools.trials.program_checks.fault_points import Failure
 from kcluster.tools.trials.proxies.request_selector import RequestSelector
-from kcluster.tools.trials.request_shapes import RequestShape, ShapeReader, Statement
+from kcluster.tools.trials.request_shapes import Protocol, RequestShape, ShapeReader, Statement
 
 T = TypeVar("T")
 
@@ -46,6 +46,9 @@ WATCHED_MAX: Final = 1000
 """The most requests that `watch` lists."""
 REMEMBERED_MAX: Final = 10_000
 """After this many different requests, the relay forgets which ones it has seen."""
+ERRORS_MAX: Final = 100
+ERROR_CHARACTERS_MAX: Final = 200
+"""The relay counts so many different errors of the server, each by the start of its text."""
 ALWAYS_ASKED: Final = 8
 """`is_due` is asked for the responses to this many requests of one shape, and then each time their
 number has doubled. Asking is slow, and a transaction may have hundreds of equal statements."""
@@ -101,6 +104,10 @@ class TcpRelay:
         """Whether a connection has begun with a request of plain HTTP/1."""
         self.is_opaque = False
         """Whether a connection has requests that cannot be told apart, as with TLS."""
+        self.protocols: frozenset[Protocol] = frozenset()
+        """The protocols that were recognised in the connections."""
+        self.server_errors: Counter[str] = Counter()
+        """How often the server has returned each error. Another thread has to copy it first."""
         self.error = ""
         """Why the relay cannot connect to the address, if it never could."""
         self.lacks_descriptors = False
@@ -275,7 +282,7 @@ class TcpRelay:
                 self._undone_statements |= {statement.digest, *sql_errors.open_writes}
             return failure
 
-        sql_errors = SqlErrorInjector(failure_of)
+        sql_errors = SqlErrorInjector(failure_of, self._note_server_error)
         redirector = Redirector(self._redirect) if self._redirect else None
         return _Link(task=connection, redirector=redirector, sql_errors=sql_errors)
 
@@ -296,6 +303,8 @@ class TcpRelay:
         """Count a chunk that the program has sent, and return its shape if it begins a request."""
         shape = link.shapes.read_request(chunk)
         self.is_opaque |= link.shapes.is_opaque
+        if link.shapes.protocol:
+            self.protocols |= {link.shapes.protocol}
         self.requests += 1
         self.requested_s = time.monotonic()
         if len(self._checksums) >= REMEMBERED_MAX:
@@ -313,6 +322,13 @@ class TcpRelay:
             count = self._shape_counts[kind]
             link.may_be_due = count <= ALWAYS_ASKED or count.bit_count() == 1
         return shape
+
+    def _note_server_error(self, error: bytes) -> None:
+        text = error.decode(errors="replace").strip()
+        if len(text) > ERROR_CHARACTERS_MAX:
+            text = f"{text[:ERROR_CHARACTERS_MAX]}..."
+        if text in self.server_errors or len(self.server_errors) < ERRORS_MAX:
+            self.server_errors[text] += 1
 
     def _note_statement(self, statement: Statement, content: bytes) -> Failure | None:
         """Count a statement of PostgreSQL, and return its SQL error if it gets one."""
@@ -401,7 +417,8 @@ class TcpRelay:
         self, link: _Link, responses: asyncio.StreamReader, client: asyncio.StreamWriter
     ) -> None:
         while chunk := await responses.read(CHUNK_BYTES):
-            link.shapes.read_response(chunk)
+            if error := link.shapes.read_response(chunk):
+                self._note_server_error(error)
             self.is_opaque |= link.shapes.is_opaque
             failure = link.response_failure
             link.response_failure = None

@@ -13,6 +13,6 @@ postgres_statements
 
 from kcluster.tools.trials.request_shapes.postgres_statements import Role, Statement
 from kcluster.tools.trials.request_shapes.reader import ShapeReader
-from kcluster.tools.trials.request_shapes.shape import RequestShape
+from kcluster.tools.trials.request_shapes.shape import Protocol, RequestShape
 
-__all__ = ["RequestShape", "Role", "ShapeReader", "Statement"]
+__all__ = ["Protocol", "RequestShape", "Role", "ShapeReader", "Statement"]

@@ -14,6 +14,8 @@ STARTS: Final = (
     *(method + target for method in _METHODS for target in (b" /", b" http")),
     b"CONNECT ",
 )
+ERROR: Final = re.compile(rb"HTTP/1\.[01] ([45]\d\d[^\r\n]*)")
+"""The status line of a client error or a server error (RFC 9110, 15.5 and 15.6)."""
 
 _CONTENT_LENGTH: Final = re.compile(rb"content-length:\s*(\d{1,18})\s*")
 _CHUNK_SIZE: Final = re.compile(rb"[0-9A-Fa-f]{1,16}")

@@ -204,6 +204,12 @@ def build_message(kind: bytes, body: bytes) -> bytes:
     return kind + (len(body) + 4).to_bytes(4) + body
 
 
+def read_error(body: bytes) -> tuple[bytes, bytes]:
+    """Return the SQLSTATE and the message in the body of an ErrorResponse."""
+    fields = {field[:1]: field[1:] for field in body.split(b"\0")}
+    return fields.get(b"C", b""), fields.get(b"M", b"")
+
+
 def build_error(*, severity: str, sqlstate: str, text: str) -> bytes:
     """Return an ErrorResponse: postgresql.org/docs/current/protocol-error-fields.html"""
     fields = f"S{severity}\0V{severity}\0C{sqlstate}\0M{text}\0\0"

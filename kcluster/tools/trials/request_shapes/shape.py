@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 import zlib
 from collections.abc import Iterable
 from typing import Final
@@ -10,6 +11,13 @@ import msgspec
 
 VERBS_MAX: Final = 3
 """A name has at most this many verbs."""
+
+
+class Protocol(enum.StrEnum):
+    POSTGRES = "PostgreSQL"
+    MYSQL = "MySQL"
+    REDIS = "Redis"
+    HTTP = "HTTP"
 
 
 class RequestShape(msgspec.Struct, frozen=True):

@@ -80,6 +80,8 @@ def _wait_for_end(run: ProgramRun, reader: _ResultReader) -> None:
         is_quiet = run.progress.quiet_s(run.recorder.now_s) > 2 * READ_S
         if status is Status.DOWN:
             run.restart()
+        elif status is Status.IDLE:
+            run.probe()
         elif status is Status.OVERDUE and not was_overdue:
             # An open transaction may hide the results. The run looks for one only once, because a
             # program that keeps opening transactions would otherwise never get its verdict.
@@ -171,6 +173,8 @@ class _ResultReader:
 
     def read(self, read_outputs: Callable[[list[str]], Results]) -> None:
         run = self._run
+        if run.progress.is_probed:  # New results would be those of the probe.
+            return
         history = run.history
         begun_s = run.recorder.now_s
         earlier = history.results

@@ -126,6 +126,9 @@ class Recorder:
             self._new_request_count = self._dependencies.new_request_count
             self.record(Worked)
         self._observe_failed_request()
+        if self.history.trial is None:
+            self.history.protocols = self._dependencies.protocols
+            self.history.dependency_errors = self._dependencies.server_errors
         try:
             self._feeder.refresh_progress()
             self._observe_commits()

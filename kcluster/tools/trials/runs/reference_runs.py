@@ -52,6 +52,8 @@ _PROGRESS: Final[dict[Question, str]] = {
     "later part": "running the program without its first records, to see which numbers are totals",
 }
 
+REPEATING_EMPTY: Final = "a run without faults has left no results; repeating it"
+
 OFFSET_ZERO_WARNING: Final = (
     f"the program asks for offset 0, and fails in the run whose log begins at {SKIPPED},"
     " as it would after retention; all logs begin at 0 now, so give --ignore each field of the"

@@ -30,6 +30,7 @@ from kcluster.tools.trials.program_checks.history import (
     InputRejected,
     Killed,
     Note,
+    Probed,
     Reading,
     StartCause,
     Started,
@@ -213,6 +214,13 @@ class ProgramRun:
         self.record(InputGiven, text, lines=list(lines), has_malformed=malformed is not None)
         if is_waiting_for_work:
             self._start_next_job()
+
+    def probe(self) -> None:
+        """Write the uncommitted records again, to see whether the program commits them."""
+        lines = self.feeder.uncommitted_lines()
+        text = self.with_offsets("all results are there, so the uncommitted input is written again")
+        self.feeder.send(self.encoded_records(lines))
+        self.record(Probed, text)
 
     # --- the program ----------------------------------------------------------------------
 

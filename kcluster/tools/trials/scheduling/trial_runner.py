@@ -21,6 +21,7 @@ from kcluster.tools.trials.printing import report_formats
 from kcluster.tools.trials.printing.progress_log import total_s
 from kcluster.tools.trials.program_checks.check import CheckedRun, check
 from kcluster.tools.trials.program_checks.decision import Obstacle
+from kcluster.tools.trials.program_checks.empty_references import is_empty, raise_if_contradicted
 from kcluster.tools.trials.program_checks.fault_points import PointFailure, TargetKind
 from kcluster.tools.trials.program_checks.history import (
     STOPPED,
@@ -43,7 +44,7 @@ from kcluster.tools.trials.program_checks.run_comparison import (
 )
 from kcluster.tools.trials.program_checks.scenarios import Trial
 from kcluster.tools.trials.report import TrialReport
-from kcluster.tools.trials.runs.reference_runs import ask_program, run_reference
+from kcluster.tools.trials.runs.reference_runs import REPEATING_EMPTY, ask_program, run_reference
 from kcluster.tools.trials.runs.run import POLL_S, ProgramExited, RunsCancelled, never, run_title
 from kcluster.tools.trials.runs.shared_setup import SharedSetup
 from kcluster.tools.trials.scenario_steps import run_scenario
@@ -178,9 +179,21 @@ class TrialRunner:
         with self._reference_locks.setdefault(frozenset(lines), threading.Lock()):
             reference = find_reference(self._references, lines)
             if reference is None:
-                reference = run_reference(self._setup, self._profile.pace, lines=lines)
-                self._references.append(reference)
+                reference = self._add_reference(lines=lines)
         return reference.results
+
+    def _add_reference(self, *, number: int = 0, lines: Sequence[Line] | None = None) -> History:
+        """Run the program without faults, and once more if it leaves no result. Raises Unhealthy if
+        it still leaves none, although another reference has results for that input."""
+        setup = self._setup
+        reference = run_reference(setup, self._profile.pace, number, lines)
+        if is_empty(reference):
+            setup.progress.say(REPEATING_EMPTY)
+            reference = run_reference(setup, self._profile.pace, number, lines)
+        if is_empty(reference):
+            raise_if_contradicted(reference, self._references, self._profile.outputs)
+        self._references.append(reference)
+        return reference
 
     def _ask(self, question: Question) -> None:
         """Make the reference that answers this question. Trials share it."""
@@ -230,7 +243,7 @@ class TrialRunner:
         """Run the program once more without faults, which shows whether the new values of these
         runs vary anyway."""
         self._setup.progress.say("some values are new; running the program again without faults")
-        self._references.append(run_reference(self._setup, self._profile.pace, number=2))
+        self._add_reference(number=2)
         self._profile = self._profile.with_outputs_of(self._references)
         for history in finished:
             history.is_confirmed = True
@@ -242,7 +255,7 @@ class TrialRunner:
             self._confirm([*self._setup.histories.trials, history])
         elif lines := build_ledger(history, self._profile).required:
             self._setup.progress.say("results are missing; running the program without faults")
-            self._references.append(run_reference(self._setup, self._profile.pace, lines=lines))
+            self._add_reference(lines=lines)
 
     def _add_needed_references(self, history: History) -> None:
         """Run the references that the checker needs for a finished run. They do not run beside it,

@@ -11,6 +11,7 @@ from kcluster.tools.trials.program_checks import causes, libraries
 from kcluster.tools.trials.program_checks.causes import FindingCause
 from kcluster.tools.trials.program_checks.fixes import WORDS, Change
 from kcluster.tools.trials.program_checks.libraries import FRAMEWORKS, SPRING, ClientProfile
+from kcluster.tools.trials.request_shapes import Protocol
 
 CAUSES = [cause for cause in vars(causes).values() if isinstance(cause, FindingCause)]
 LOSSES = [
@@ -160,3 +161,18 @@ def test_a_program_without_a_producer_is_not_told_to_flush_one():
     fix = causes.EARLY_COMMIT.fix_for([consumer])
     assert "commit()" in fix
     assert "flush" not in fix
+
+
+DIALECTS = {
+    Protocol.POSTGRES: "ON CONFLICT",
+    Protocol.MYSQL: "ON DUPLICATE KEY",
+    Protocol.REDIS: "Lua script|HSETNX",
+}
+
+
+@pytest.mark.parametrize("protocol", Protocol)
+def test_a_fix_has_the_words_of_no_other_store_than_that_of_the_program(protocol) -> None:
+    fixes = "\n".join(cause.fix_for([], protocols=[protocol]) for cause in CAUSES)
+    for other, words in DIALECTS.items():
+        assert bool(re.search(words, fixes)) is (other is protocol)
+    assert protocol is not Protocol.REDIS or not re.search("INSERT|UPDATE|WHERE", fixes)

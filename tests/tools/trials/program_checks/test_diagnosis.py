@@ -173,7 +173,7 @@ def test_only_a_program_without_commits_is_told_that_it_has_none(commits):
 def test_a_repeated_row_is_not_mended_by_a_transaction_of_kafka():
     program = Program(lambda records: {STATE: copies(records)["out"]})
     finding = finding_of(program, {STATE: repeated(1)["out"]})
-    assert finding.cure == causes.REPLAY_TO_STATE.fix
+    assert finding.cure == causes.REPLAY_TO_STATE.fix_for([])
 
 
 @pytest.mark.parametrize(

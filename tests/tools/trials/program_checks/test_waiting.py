@@ -13,6 +13,7 @@ from kcluster.tools.trials.program_checks.history import (
     InputGiven,
     Killed,
     NewResults,
+    Probed,
     Reading,
     Rebalanced,
     Started,
@@ -442,8 +443,8 @@ def test_a_reference_without_commits_does_not_wait_for_one():
     ("events", "status"),
     [
         ([FAULT_END], Status.DONE),
-        ([FAULT_END, LATER_INPUT], Status.STALLED),
-        ([FULL_COMMIT, LATER_INPUT, FAULT_END], Status.STALLED),
+        ([FAULT_END, LATER_INPUT], Status.IDLE),
+        ([FULL_COMMIT, LATER_INPUT, FAULT_END], Status.IDLE),
     ],
     ids=["no commit yet", "input after the fault", "an earlier commit"],
 )
@@ -482,3 +483,32 @@ def test_work_gives_pending_input_more_time_but_not_for_ever(sign, worked_s, now
     pace = Pace(timeout_s=75, settle_s=2, work_s=300)
     progress = Progress.from_events([InputGiven(at_s=0, lines=[]), sign(at_s=worked_s)])
     assert assess(progress, pace, Completeness.UNKNOWN, now_s) is status
+
+
+AFTER_PROBE_S = 1 + PENDING_S + 5
+"""Shortly after a program that has written its results at once is probed."""
+
+
+@pytest.mark.parametrize(
+    "reaction", [At(AFTER_PROBE_S, commits=ALL, results=REPEATED), At(AFTER_PROBE_S, exits=1)]
+)
+def test_a_program_that_only_lacks_a_commit_is_done_if_it_reacts_to_further_records(reaction):
+    program = Program()
+    history = program.history([At(1, results=COMPLETE), reaction])
+    assert history.events_of(Probed)
+    assert not history.events_of(Stopped)
+    assert summary(program.check(history)) == set()
+
+
+def test_a_program_that_ignores_further_records_is_stuck_and_their_results_do_not_count():
+    assert Program().outcome([At(1, results=COMPLETE)], finishes(REPEATED)) == {"stuck"}
+
+
+def test_a_program_that_ignores_further_records_after_a_restart_too_is_not_compared():
+    assert Program().outcome([At(1, results=COMPLETE)], []) == {"stuck", "not compared"}
+
+
+def test_a_program_with_missing_results_gets_no_records_that_could_make_up_for_them():
+    history = Program().history([At(1, results=LACKING)], finishes(COMPLETE))
+    assert history.events_of(Stopped)
+    assert not history.events_of(Probed)
