@@ -15,6 +15,7 @@ import (
 	"reflect"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -24,16 +25,22 @@ const installHint = `To install kcluster, run this in a clone of its repository:
 The package of that name on PyPI is another project.
 If the program is not on the PATH of the tests, set KCLUSTER_BIN to its full path.`
 
-// TurnTimeout is the longest time that a test waits while other tests have the cluster.
+// TurnTimeout is the longest time that a test waits for one other test to release the cluster. It
+// begins anew whenever the cluster changes hands. Only the test that waits fails.
 var TurnTimeout = 5 * time.Minute
 
 var (
-	turn    = make(chan struct{}, 1) // It is full while a test has the cluster.
-	mutex   sync.Mutex               // It guards the variables below, and the pipes.
-	owner   string                   // This is the name of the test that has the cluster.
+	holder  atomic.Pointer[turn] // It needs no mutex, which a command may hold for any time.
+	mutex   sync.Mutex           // It guards the variables below, and the pipes.
 	running *process
 	isKept  bool // Keep has been called.
 )
+
+// turn is the time during which one test has the cluster.
+type turn struct {
+	test  string
+	ended chan struct{}
+}
 
 // Cluster belongs to one test. A command that fails ends that test, as t.Fatal does. With the
 // result of Keep, it panics.
@@ -60,8 +67,8 @@ func (outsideOfTests) Fatal(parts ...any) { panic(fmt.Sprint(parts...)) }
 func Keep() (*Cluster, error) {
 	mutex.Lock()
 	defer mutex.Unlock()
-	if owner != "" {
-		return nil, fmt.Errorf("the test %s has the cluster; call kcluster.Keep in TestMain", owner)
+	if current := holder.Load(); current != nil {
+		return nil, fmt.Errorf("the test %s has the cluster; call kcluster.Keep in TestMain", current.test)
 	}
 	if _, err := prepare(); err != nil {
 		return nil, err
@@ -75,29 +82,40 @@ func Keep() (*Cluster, error) {
 // test that has the cluster gets it without a reset.
 func Start(t testing.TB) *Cluster {
 	t.Helper()
-	mutex.Lock()
-	isOwner := owner != "" && isWithin(t, owner)
-	mutex.Unlock()
-	if !isOwner {
-		select {
-		case turn <- struct{}{}:
-			t.Cleanup(func() { t.Helper(); release(t) })
-		case <-time.After(TurnTimeout):
-			t.Fatalf("another test has kept the cluster for %v; does it call t.Parallel after"+
-				" kcluster.Start, or have parallel subtests?", TurnTimeout)
-		}
+	current := holder.Load()
+	isHolder := current != nil && isWithin(t, current.test)
+	if !isHolder {
+		takeTurn(t)
 	}
 	mutex.Lock()
 	defer mutex.Unlock()
-	if !isOwner {
+	if !isHolder {
 		if warning, err := prepare(); err != nil {
 			t.Fatal(err)
 		} else if warning != "" {
 			t.Log("warning: " + warning)
 		}
-		owner = t.Name()
+		t.Cleanup(func() { t.Helper(); reportFailure(t) })
 	}
 	return running.cluster(t)
+}
+
+// takeTurn waits until no test has the cluster, and reserves it until t has ended.
+func takeTurn(t testing.TB) {
+	t.Helper()
+	own := &turn{t.Name(), make(chan struct{})}
+	for !holder.CompareAndSwap(nil, own) {
+		if other := holder.Load(); other != nil {
+			select {
+			case <-other.ended:
+			case <-time.After(TurnTimeout):
+				t.Fatalf("the test %s has kept the cluster for %v; does it call t.Parallel after"+
+					" kcluster.Start, or have parallel subtests? If it needs more time, raise"+
+					" kcluster.TurnTimeout.", other.test, TurnTimeout)
+			}
+		}
+	}
+	t.Cleanup(func() { holder.Store(nil); close(own.ended) })
 }
 
 // isWithin reports whether t is the test with this name, or one of its subtests at any depth. Names
@@ -175,19 +193,17 @@ func prepare() (string, error) {
 	return running.reset()
 }
 
-func release(t testing.TB) {
+func reportFailure(t testing.TB) {
 	t.Helper()
 	mutex.Lock()
 	defer mutex.Unlock()
-	if owner != "" && t.Failed() {
+	if t.Failed() {
 		report, err := running.ask("events", "--report")
 		if err != nil {
 			report = err.Error()
 		}
 		t.Logf("cluster %s:\n%s", running.Name, report)
 	}
-	owner = ""
-	<-turn
 }
 
 // process is `kcluster up --attached`. The first line that it prints has the exported fields.

@@ -96,14 +96,37 @@ def test_the_next_test_gets_a_new_cluster_after_one_has_died(folder: Path) -> No
 
 def test_a_test_whose_turn_never_comes_says_why(folder: Path) -> None:
     text = examples.check_fails(checks("Turn"), folder)
+    assert "the test TestTurnIsKeptByALateParallel has kept the cluster for 10ms" in text
     assert "does it call t.Parallel after kcluster.Start" in text
     assert "--- PASS: TestTurnIsKeptByALateParallel" in text
+
+
+def test_a_queue_may_take_longer_than_the_limit(folder: Path) -> None:
+    (folder / "kcluster.toml").write_text("[brokers]\ncount = 1\n")
+    text = examples.check_passes([*GO_TEST, "-parallel=13", "-run=^TestQueue", "./checks"], folder)
+    assert text.count("--- PASS: TestQueueIsLongerThanTheLimit/") == 14
+
+
+def test_only_the_waiter_fails_when_a_command_of_the_holder_takes_too_long(folder: Path) -> None:
+    text = examples.check_fails(checks("Overdue"), folder)
+    assert "--- PASS: TestOverdueInACommand/holder " in text
+    assert "--- FAIL: TestOverdueInACommand/waiter " in text
+    assert "the test TestOverdueInACommand/holder has kept the cluster" in text
+    assert "kcluster.go" not in text  # The message names a line of the test.
+
+
+def test_a_test_that_waits_for_its_own_parent_or_subtest_names_it(folder: Path) -> None:
+    text = examples.check_fails(checks("Relative"), folder)
+    assert "--- FAIL: TestRelativeIsTheParent/waiter " in text
+    assert "the test TestRelativeIsTheParent has kept the cluster" in text
+    assert "--- PASS: TestRelativeIsTheSubtest/holder " in text
+    assert "the test TestRelativeIsTheSubtest/holder has kept the cluster" in text
 
 
 def test_a_parallel_test_whose_name_has_a_slash_waits_for_its_turn(folder: Path) -> None:
     text = examples.check_fails(checks("Slash"), folder)
     assert "--- PASS: TestSlashMakesNoSubtest/orders " in text
-    assert "another test has kept the cluster" in text
+    assert "the test TestSlashMakesNoSubtest/orders has kept the cluster" in text
 
 
 def test_nothing_is_left_after_a_kill_of_the_tests(folder: Path) -> None:

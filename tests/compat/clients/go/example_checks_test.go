@@ -134,6 +134,58 @@ func TestTurnNeverComes(t *testing.T) {
 	kcluster.Start(t)
 }
 
+// The last test waits for twice the limit, but no test keeps the cluster for that long.
+func TestQueueIsLongerThanTheLimit(t *testing.T) {
+	t.Run("start", func(t *testing.T) { kcluster.Start(t) })
+	kcluster.TurnTimeout = 3 * time.Second
+	for number := range 13 {
+		t.Run(strconv.Itoa(number), func(t *testing.T) {
+			t.Parallel()
+			kcluster.Start(t)
+			time.Sleep(kcluster.TurnTimeout / 6)
+		})
+	}
+}
+
+// The holder's command waits for a record, which is sent only when the waiter has failed.
+func TestOverdueInACommand(t *testing.T) {
+	kcluster.TurnTimeout = 10 * time.Millisecond
+	names := make(chan string, 1)
+	t.Run("holder", func(t *testing.T) {
+		t.Parallel()
+		defer close(names)
+		cluster := kcluster.Start(t)
+		names <- cluster.Name
+		cluster.Wait("records", "invoices", "1", "--timeout", "20s")
+		t.Run("inner", func(t *testing.T) { expectRecords(t, kcluster.Start(t), "invoices", 1) })
+		expectRecords(t, kcluster.Start(t), "invoices", 1)
+	})
+	t.Run("waiter", func(t *testing.T) {
+		t.Parallel()
+		defer exec.Command("kcluster", "produce", "invoices", "book", "-c", <-names).Run()
+		time.Sleep(200 * time.Millisecond) // No event tells that the holder's command has begun.
+		kcluster.Start(t)
+	})
+}
+
+// renamed hides whose subtest it is, as a test framework with names of its own can.
+type renamed struct{ testing.TB }
+
+func (renamed) Name() string { return "a scenario" }
+
+func TestRelativeIsTheParent(t *testing.T) {
+	kcluster.TurnTimeout = 10 * time.Millisecond
+	kcluster.Start(t)
+	t.Run("waiter", func(t *testing.T) { kcluster.Start(renamed{t}) })
+}
+
+// The subtest goes on only when the function of its parent has ended.
+func TestRelativeIsTheSubtest(t *testing.T) {
+	kcluster.TurnTimeout = 10 * time.Millisecond
+	t.Run("holder", func(t *testing.T) { kcluster.Start(t); t.Parallel() })
+	kcluster.Start(t)
+}
+
 func TestHeld(t *testing.T) {
 	kcluster.Start(t)
 	if err := os.WriteFile("../held.pid", []byte(strconv.Itoa(os.Getpid())), 0o600); err != nil {
