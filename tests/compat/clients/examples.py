@@ -139,6 +139,12 @@ def follow_the_guide(heading: str, folder: Path) -> None:
             file.write_text(text, "utf-8")
 
 
+def block_under(heading: str) -> str:
+    """The first code block after this heading of the guide."""
+    section = GUIDE.read_text("utf-8").split(f"## {heading}\n")[1]
+    return section.split("```")[1].partition("\n")[2]
+
+
 def spring_starts(text: str) -> int:
     """Count in the output of tests how often Spring Boot has started a context."""
     return len(re.findall(r": Started \S+ in [\d.]+ seconds", text))

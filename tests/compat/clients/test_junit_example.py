@@ -16,7 +16,6 @@ import pytest
 from tests.compat.clients import examples, install
 from tests.compat.clients.releases import Release
 from tests.compat.java.tools import pom
-from tests.support.pages import blocks
 
 pytestmark = [
     pytest.mark.clients,
@@ -46,6 +45,26 @@ PARALLEL = tuple(
         "config.fixed.parallelism=4",
     )
 )
+JUPITER = "org.junit.jupiter:junit-jupiter:5.13.4:test"
+PLUGINS = """<build><plugins>
+<plugin><artifactId>maven-compiler-plugin</artifactId><version>3.16.0</version></plugin>
+<plugin><artifactId>maven-surefire-plugin</artifactId><version>3.1.2</version></plugin>
+</plugins></build>"""
+ONE_BROKER_TEST = """
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+@kcluster.Kcluster.Enabled(reset = false)
+class ShopTest {
+    static final String ADDRESS = System.getProperty("KAFKA_BOOTSTRAP_SERVERS");
+
+    @org.junit.jupiter.api.Test
+    void hasOneBrokerOfItsOwn(kcluster.Kcluster cluster) {
+        assertEquals(cluster.bootstrap(), ADDRESS);
+        assertEquals(1, ADDRESS.split(",").length);
+        cluster.run("topic", "create", "orders");
+    }
+}
+"""
 
 
 @pytest.fixture
@@ -81,6 +100,26 @@ def counts(text: str) -> tuple[int, int]:
     """How many tests have passed, and how many have failed, by the summary of JUnit's launcher."""
     passed, failed = re.findall(r"(\d+) tests (?:successful|failed)", text)
     return int(passed), int(failed)
+
+
+def write_source(file: Path, text: str) -> None:
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(text)
+
+
+def write_module(folder: Path, name: str, settings: str, *dependencies: str) -> None:
+    """Write a `pom.xml`. Each dependency is `group:artifact:version:scope`."""
+    element = (
+        "<dependency><groupId>{}</groupId><artifactId>{}</artifactId>"
+        "<version>{}</version><scope>{}</scope></dependency>"
+    )
+    listed = "".join(element.format(*dependency.split(":")) for dependency in dependencies)
+    write_source(
+        folder / "pom.xml",
+        "<project><modelVersion>4.0.0</modelVersion>"
+        f"<groupId>shop</groupId><artifactId>{name}</artifactId><version>1</version>"
+        f"{settings}<dependencies>{listed}</dependencies></project>",
+    )
 
 
 def test_the_file_to_copy_is_short() -> None:
@@ -154,11 +193,48 @@ def test_a_test_for_embedded_kafka_passes_with_the_changes_of_the_guide(folder: 
     )
     added = f"<dependencies><dependency>{artifact}</dependency>"
     examples.replace_in(folder / "pom.xml", "<dependencies>", added)
-    (settings,) = (block.text for block in blocks(examples.GUIDE) if "count = 1" in block.text)
-    (folder / "kcluster.toml").write_text(settings)
+    (folder / "kcluster.toml").write_text(examples.block_under("Replace `@EmbeddedKafka`"))
     shutil.copy(install.PROGRAMS / "java" / "FormerlyEmbeddedTest.java", folder / TESTS / "billing")
     text = examples.check_passes([*MAVEN, "test", "-Dtest=FormerlyEmbeddedTest"], folder)
-    assert "Tests run: 2, Failures: 0, Errors: 0, Skipped: 0" in text
+    assert "Tests run: 4, Failures: 0, Errors: 0, Skipped: 0" in text
+
+
+@pytest.mark.parametrize("levels", [("source", "target"), ("release",)], ids=["source", "release"])
+def test_a_project_for_java_11_passes_with_the_properties_of_the_guide(
+    tmp_path: Path, levels: tuple[str, ...]
+) -> None:
+    install.need("java", "javac", "mvn")
+    older = "".join(f"<maven.compiler.{name}>11</maven.compiler.{name}>" for name in levels)
+    write_module(tmp_path, "shop", f"<properties>{older}</properties>{PLUGINS}", JUPITER)
+    write_source(tmp_path / "src/main/java/Shop.java", "class Shop {}")
+    write_source(tmp_path / TESTS / "kcluster/Kcluster.java", EXTENSION.read_text())
+    write_source(tmp_path / TESTS / "ShopTest.java", ONE_BROKER_TEST)
+    (tmp_path / "kcluster.toml").write_text(examples.block_under("Replace Testcontainers"))
+    assert "text blocks are not supported" in examples.check_fails([*MAVEN, "test"], tmp_path)
+    added = f"<properties>{examples.block_under('Maven')}"
+    examples.replace_in(tmp_path / "pom.xml", "<properties>", added)
+    assert "Tests run: 1, Failures: 0" in examples.check_passes([*MAVEN, "test"], tmp_path)
+    major_version = (tmp_path / "target/classes/Shop.class").read_bytes()[7]
+    assert major_version == 55  # This is Java 11 (The Java Virtual Machine Specification, 4.1).
+
+
+def test_two_modules_share_one_copy_of_the_extension(tmp_path: Path) -> None:
+    install.need("java", "javac", "mvn")
+    names = ("orders", "billing", "support")
+    modules = "".join(f"<module>{name}</module>" for name in names)
+    write_module(tmp_path, "shop", f"<packaging>pom</packaging><modules>{modules}</modules>")
+    (tmp_path / "kcluster.toml").write_text(examples.block_under("Replace Testcontainers"))
+    settings = (
+        f"<properties><maven.compiler.release>17</maven.compiler.release></properties>{PLUGINS}"
+    )
+    api = "org.junit.jupiter:junit-jupiter-api:5.13.4:compile"
+    write_module(tmp_path / "support", "support", settings, api)
+    write_source(tmp_path / "support/src/main/java/kcluster/Kcluster.java", EXTENSION.read_text())
+    for name in names[:2]:
+        write_module(tmp_path / name, name, settings, JUPITER, "shop:support:1:test")
+        write_source(tmp_path / name / TESTS / "ShopTest.java", ONE_BROKER_TEST)
+    text = examples.check_passes([*MAVEN, "test"], tmp_path)
+    assert text.count("Tests run: 1, Failures: 0, Errors: 0, Skipped: 0\n") == 2
 
 
 def test_gradle_passes_and_runs_the_tests_again_for_a_new_kcluster_toml(folder: Path) -> None:
@@ -188,6 +264,10 @@ def test_each_test_has_a_clean_cluster_for_itself(
 ) -> None:
     text = examples.check_passes([*checks(classes, "Passes"), *options], folder / "src")
     assert counts(text) == (9, 0)
+
+
+def test_the_wait_for_other_tests_does_not_count_for_a_timeout(classes: str, folder: Path) -> None:
+    assert counts(examples.check_passes([*checks(classes, "Queue"), *PARALLEL], folder)) == (4, 0)
 
 
 def test_a_skipped_test_leaves_nothing_to_the_next_one(classes: str, folder: Path) -> None:

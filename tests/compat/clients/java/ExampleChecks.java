@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.atomic.AtomicInteger;
 import kcluster.Kcluster;
 import org.junit.jupiter.api.*;
 import org.junit.jupiter.api.condition.EnabledIfSystemProperty;
@@ -296,6 +297,28 @@ class ExampleChecks {
 
     @Kcluster.Enabled(reset = false)
     static class KeptDeath extends Death {}
+
+    /** In parallel, the last class waits for longer than the timeout of its test. */
+    @Kcluster.Enabled
+    @Timeout(2)
+    abstract static class InLine {
+        static final AtomicInteger HOLDERS = new AtomicInteger();
+
+        @Test
+        void holdsTheCluster() throws Exception {
+            assertEquals(1, HOLDERS.incrementAndGet());
+            Thread.sleep(1_000);
+            HOLDERS.decrementAndGet();
+        }
+    }
+
+    static class Queue1 extends InLine {}
+
+    static class Queue2 extends InLine {}
+
+    static class Queue3 extends InLine {}
+
+    static class Queue4 extends InLine {}
 
     @Kcluster.Enabled
     static class Held {
