@@ -217,9 +217,9 @@ docs: $(DOCS_READY)  ## build the manual as a site with search, in build/site
 	@echo "to read it at http://localhost:8000: $(PY) -m http.server -b localhost -d build/site"
 
 # Read the difference before you commit it.
-rewrite: $(TEST_READY)  ## write the generated pages, the expected screens and the stories again
+rewrite: $(TEST_READY)  ## write the generated pages and files, the expected screens and the stories again
 	KCLUSTER_REWRITE=1 $(PY) -m pytest -q tests/test_reference.py tests/test_docs.py \
-		tests/config/test_docs.py tests/sim/test_scripts.py \
+		tests/config/test_docs.py tests/sim/test_scripts.py tests/compat/node/test_commonjs.py \
 		$$(grep -rl --include='test_*.py' assert_golden tests/tui)
 
 lock:  ## write requirements.lock after a change of the dependencies

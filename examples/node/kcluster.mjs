@@ -1,6 +1,7 @@
-// This module gives a test of Vitest or node:test a Kafka-compatible cluster that it can break. Copy
-// it into your project; it needs only Node.js and the program kcluster. The tests of a process share
-// one cluster, which ends with the process because its standard input closes then.
+// This module gives a test of Jest, Vitest or node:test a Kafka-compatible cluster that it can break.
+// It needs only Node.js and the program kcluster, so you can also copy it into your project. The
+// tests of a process share one cluster, which ends with the process because its standard input closes
+// then. In Jest, each file has its own cluster, and jest-environment.cjs ends it.
 import { spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -10,9 +11,13 @@ const INSTALL_HINT = `To install kcluster, run this in a clone of its repository
     uv tool install ".[all]"
 The package of that name on PyPI is another project.
 If the program is not on the PATH of the tests, set KCLUSTER_BIN to its full path.`;
+const JEST_HINT = `In Jest, set "testEnvironment" to "kcluster/jest".`;
 
 /** After a test, Vitest waits this long for a last command, the report and the cleanups. */
 const END_TIMEOUT_MS = 60_000;
+
+/** jest-environment.cjs sets this: { currentTest, afterFile }. */
+const jestEnvironment = globalThis.__kcluster_jest__;
 
 let running; // This is the process of the cluster, once a test has needed it.
 let kept; // This is the file that has called keep: { file }.
@@ -26,6 +31,9 @@ let lastTurn = Promise.resolve(); // It resolves when all tests that have asked 
  * @returns {Promise<Cluster>}
  */
 export async function keep() {
+  if (process.env.JEST_WORKER_ID && !jestEnvironment) {
+    console.warn(`warning: this cluster will keep running after its test file. ${JEST_HINT}`);
+  }
   const ready = lastTurn.then(prepare).then(() => (kept = { file: currentFile() }));
   lastTurn = Promise.allSettled([ready]);
   await ready;
@@ -35,12 +43,15 @@ export async function keep() {
 /**
  * Resets the cluster to what kcluster.toml describes, and reserves it until the test has ended.
  * Concurrent tests take turns. A subtest of a test that has the cluster gets it without a reset.
- * @param test The context that Vitest or node:test passes to a test, or to beforeEach.
+ * Only the test's own timeout limits its wait for a turn.
+ * @param [test] The context that Vitest or node:test passes to a test, or to beforeEach.
  * @returns {Promise<Cluster>}
  */
 export async function start(test) {
+  if (jestEnvironment) test = await jestEnvironment.currentTest();
   if (!test?.onTestFinished && !test?.after) {
-    throw new TypeError("start needs the context of a test: test(name, async (t) => start(t))");
+    const usage = "start needs the context of a test: test(name, async (t) => start(t))";
+    throw new TypeError(process.env.JEST_WORKER_ID ? `start has no test. ${JEST_HINT}` : usage);
   }
   // The test's own name is cut off, because it may contain " > " too.
   const parents = test.fullName?.slice(0, -test.name.length);
@@ -172,7 +183,9 @@ async function reset() {
 /** Starts `kcluster up --attached`, and waits for its first line. */
 async function attach() {
   const program = process.env.KCLUSTER_BIN || "kcluster";
-  const child = spawn(program, ["up", "--ephemeral", "--attached"], { cwd: projectDirectory() });
+  // In Jest, process.env is a copy, which spawn does not use by default.
+  const options = { cwd: projectDirectory(), env: process.env };
+  const child = spawn(program, ["up", "--ephemeral", "--attached"], options);
   await new Promise((resolve, reject) => {
     child.on("spawn", resolve);
     child.on("error", (error) => reject(new Error(`${error.message}\n${INSTALL_HINT}`)));
@@ -208,6 +221,7 @@ async function attach() {
     if (answer.exit_code) throw new Error(`${shown}: exit code ${answer.exit_code}\n${answer.stderr}`);
     return answer.stdout;
   }
+  jestEnvironment?.afterFile(end);
   return { description: await read("kcluster could not start a cluster"), ask, end };
 }
 

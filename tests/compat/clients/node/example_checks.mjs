@@ -1,4 +1,4 @@
-// test_node_example.py puts these tests into a folder below a copy of examples/node, runs them with
+// test_node_example.py puts these tests into a folder below a copy of the example, runs them with
 // Vitest and with node:test, and selects them by name. Several of them fail on purpose.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";

@@ -1,4 +1,4 @@
-// test_node_example.py puts these tests into a folder below a copy of examples/node.
+// test_node_example.py puts these tests into a folder below a copy of the example.
 import assert from "node:assert/strict";
 import * as kcluster from "../kcluster.mjs";
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { serve } from "./billing.mjs";
-import * as kcluster from "./kcluster.mjs";
+import * as kcluster from "kcluster";
 
 test("each order gets an invoice", async (t) => {
   const cluster = await kcluster.start(t);

@@ -1,7 +1,7 @@
 // These tests are for Vitest. billing.node.test.mjs has the same ones for node:test.
 import { expect, test } from "vitest";
 import { serve } from "./billing.mjs";
-import * as kcluster from "./kcluster.mjs";
+import * as kcluster from "kcluster";
 
 test("each order gets an invoice", async (t) => {
   const cluster = await kcluster.start(t);
