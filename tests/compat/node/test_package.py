@@ -159,7 +159,9 @@ def test_no_process_survives_its_file_in_jest(checks: Path, is_below_run: bool) 
     check_jest_passes(checks, 2, *options, is_below_run=is_below_run)
     pids = {int(pid) for pid in (checks / "pids").read_text().split()}
     assert len(pids) >= (2 if is_below_run else 8)
-    assert not pids.intersection(psutil.pids())
+    # The first process of a container may be slow to collect an orphan that has ended.
+    statuses = [p.info["status"] for p in psutil.process_iter(["status"]) if p.pid in pids]
+    assert set(statuses) <= {psutil.STATUS_ZOMBIE}
 
 
 def test_jest_without_the_environment_names_the_setting(tmp_path: Path) -> None:
