@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [clients, java, kafkas, environments]
+        suite: [clients, java, kafkas, node, environments]
     runs-on: ubuntu-latest
     timeout-minutes: 240
     steps:
