@@ -12,6 +12,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 
+from msgspec.structs import replace
+
 from kcluster.tools.trials.printing.progress_log import ProgressLog
 from kcluster.tools.trials.program_checks import history as events
 from kcluster.tools.trials.program_checks.check import check
@@ -28,7 +30,7 @@ from kcluster.tools.trials.program_checks.run_comparison import (
 )
 from kcluster.tools.trials.program_checks.scenarios import SCENARIOS, Trial
 from kcluster.tools.trials.program_checks.tables import Table
-from kcluster.tools.trials.program_checks.waiting import Pace, Progress
+from kcluster.tools.trials.program_checks.waiting import Pace, Progress, can_be_probed
 from kcluster.tools.trials.report import TrialReport
 from kcluster.tools.trials.runs.finishing import finish_run
 from kcluster.tools.trials.runs.reference_runs import portions_for
@@ -278,6 +280,7 @@ def run_trial(
     results_under_fault: Results | None = None,
     is_killed_after_commit: bool = False,
     further_events: Iterable[tuple[type, dict]] = (),
+    may_probe: bool = False,
 ) -> None:
     """Fill in the history of a trial. The first lifetime begins when the fault has ended."""
     scenario_id = history.trial.scenario_id
@@ -290,7 +293,7 @@ def run_trial(
     run.now_s += 1
     run.record(events.FaultBegan)
     if scenario_id == "aborted":
-        run.record(events.InputAborted, lines=phases.under, marker_count=1)
+        run.record(events.InputAborted, lines=phases.under)
     else:
         has_malformed = scenario_id in ("garbage", "tombstone")
         run.record(events.InputGiven, lines=phases.under, has_malformed=has_malformed)
@@ -307,6 +310,7 @@ def run_trial(
     run.record(events.FaultEnded)
     if phases.after:
         run.record(events.InputGiven, lines=phases.after)
+    run.pace = replace(run.pace, may_be_probed=may_probe and can_be_probed(history, run.pace))
     finish_run(run, profile, references)
 
 

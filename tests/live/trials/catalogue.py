@@ -359,7 +359,7 @@ EXPLAINED = [
     Entry(f"after exit records {MARKERS} fragile", BROKEN, "aborted", "aborted-processed", ONCE),
     Entry(f"before exit records {MARKERS} fragile", BROKEN, "aborted hold-one", "lost"),
     Entry(f"after exit counters {MARKERS} fragile", HELD, "aborted", "crash-loop"),
-    Entry(f"after exit records {MARKERS} reports-malformed", HELD, "aborted", "aborted-processed"),
+    Entry(f"after exit records {MARKERS}", HELD, "aborted", "aborted-processed"),
     # A service whose last commit has failed is stuck only if it ignores further records.
     Entry("async exit counters assigns", HELD, "outage", "", f"{SOON} --strict"),
     Entry("async exit counters assigns hangs-at-commit", HELD, "outage", "stuck", SOON),

@@ -507,3 +507,14 @@ def test_a_signal_that_the_thread_of_a_run_receives_stops_the_runs() -> None:
     with pytest.raises(KeyboardInterrupt):
         run_in_parallel(setup, [run], 1)
     assert was_stopped == [True]
+
+
+@pytest.mark.parametrize("reaction", [[], [At(90, exits=1)]], ids=["hangs", "exits"])
+def test_a_failed_probe_does_not_hide_what_the_program_loses_at_a_restart(app, reaction):
+    first_life = [At(1, results={"out": results()}), *reaction]
+    lifetimes = [first_life, *forever(finishes({"out": results(range(COUNT - 1))}))]
+    app.tries["hold-one"] = iter([{"lifetimes": lifetimes}] * 2)
+    code, report = app.report("--trial", "hold-one")
+    assert app.started.count("hold-one") == 2
+    assert code == 11
+    assert "lost" in [finding["kind"] for finding in report["trials"][0]["findings"]]

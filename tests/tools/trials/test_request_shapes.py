@@ -413,6 +413,7 @@ POST = b"POST /orders HTTP/1.1\r\nContent-Length: 0\r\n\r\n"
     [
         (HSET, [b"-WRONGTYPE wrong kind\r\n"], [b"WRONGTYPE wrong kind"]),
         (HSET, [b"+OK\r\n+QUEUED\r\n*1\r\n-OOM full\r\n"], [b"OOM full"]),
+        (HSET, [b"-ERR unknown, with args beginning with: 'secret'\r\n"], [b"ERR unknown"]),
         (HSET, [b":-1\r\n"], [b""]),
         (HSET, [b"$4\r\n-1.5\r\n"], [b""]),
         (HSET, [b"$4\r\n", b"-1.5\r\n"], [b"", b""]),

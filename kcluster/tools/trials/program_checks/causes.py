@@ -317,8 +317,8 @@ TOMBSTONE: Final = FindingCause(
     is_of_reader=True,
 )
 MARKER: Final = FindingCause(
-    "the library hands the program a transaction marker (a control record) as if it were a record,"
-    " and the program does not get past it",
+    "the program does not get past a transaction marker (a control record), which kafka-go delivers"
+    " like any record, and which leaves a gap in the offsets with other libraries",
     "skip markers, whose key is the four bytes 00 00 00 00 (abort) or 00 00 00 01 (commit) and"
     " whose value has six bytes, or use a library that hides them",  # KIP-98, "Control Messages"
     Change.SKIP_MARKERS,

@@ -144,7 +144,7 @@ def _assess_results(
     if status in (Status.STUCK, Status.CRASH_LOOP):
         kind = FindingKind.STUCK if status is Status.STUCK else FindingKind.CRASH_LOOP
         stall = ResultDifference(kind, "", 0, end.printed)
-        if not comparison.ledger.malformed_count:
+        if not comparison.ledger.has_unreadable_record:
             return _Assessment(Obstacle.UNFINISHED, "", accounts, [stall])
         # The aborted records come before their marker, so the program may have processed them.
         aborted = [found for found in differences if found.kind is FindingKind.ABORTED]

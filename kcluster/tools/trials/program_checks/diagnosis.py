@@ -19,7 +19,7 @@ from kcluster.tools.trials.program_checks.history import (
     Killed,
     Started,
 )
-from kcluster.tools.trials.program_checks.ledger import count_delivered_markers
+from kcluster.tools.trials.program_checks.ledger import may_have_got_marker
 from kcluster.tools.trials.program_checks.libraries import (
     AIOKAFKA,
     FRANZ_GO,
@@ -80,9 +80,8 @@ def diagnose(
     clients = history.clients | profile.first.clients
     is_topic = difference.output in profile.output_topics
     writers = [client for client in clients if is_topic and client.acks is not None]
-    has_markers = count_delivered_markers(history, profile) > 0
     match difference.kind:
-        case FindingKind.STUCK | FindingKind.CRASH_LOOP if has_markers:
+        case FindingKind.STUCK | FindingKind.CRASH_LOOP if may_have_got_marker(history, profile):
             return causes.MARKER
         case FindingKind.STUCK:
             if trial.point_fault and trial.point_fault.failure.is_sql_error:

@@ -31,16 +31,22 @@ def is_empty(reference: History) -> bool:
 def raise_if_contradicted(
     empty: History, references: Sequence[History], outputs: Sequence[ExpectedOutput]
 ) -> None:
-    """Raise Unhealthy if another reference shows that the input of an empty one has results."""
+    """Raise Unhealthy if another reference shows that the input of an empty one has results.
+
+    In a topic or an HTTP sink, the results of a part of that input are enough. In a database they
+    are not, because the rest of the input may delete them."""
     lines = set(empty.lines_given())
+    lasting_outputs = [output.name for output in outputs if not output.is_in_database]
     for other in references:
         if other.question:
             continue
-        for other_lines, results in _readings_with_input(other):
-            if other_lines <= lines and any(
-                _has_lasting_result(output, results, other.initial_state) for output in outputs
-            ):
-                raise contradiction_error(empty)
+        has_same_input = set(other.lines_given()) == lines and not is_empty(other)
+        has_lasting_results = any(
+            part <= lines and any(map(results.get, lasting_outputs))
+            for part, results in _readings_with_input(other)
+        )
+        if has_same_input or has_lasting_results:
+            raise contradiction_error(empty)
 
 
 def contradiction_error(empty: History) -> Unhealthy:
@@ -59,23 +65,6 @@ def _readings_with_input(reference: History) -> Iterator[tuple[set[Line], Result
     for event in reference.events_of(ResultsRead):
         yield set(reference.lines_given(before=event)), event.results
     yield set(reference.lines_given()), reference.results
-
-
-def _has_lasting_result(
-    output: ExpectedOutput, results: Results, initial_state: list[ResultRecord]
-) -> bool:
-    """Whether the output has a result that more input does not take away. Later input may delete a
-    row of a database, so a row counts only if it is still there after the whole input."""
-    found = output.results_in(results)
-    if not output.is_in_database:
-        return bool(found)
-
-    def identity(row: ResultRecord) -> object:
-        has_fixed_field = bool(output.key or output.stable - output.trends.keys())
-        return (has_fixed_field and output.row_identity(row)) or output.fingerprint(row)
-
-    new_rows = output.subtract(found, output.results_in({STATE: initial_state}))
-    return not set(map(identity, new_rows)).isdisjoint(map(identity, output.results))
 
 
 def _sorted_values(rows: Sequence[ResultRecord]) -> list[str]:

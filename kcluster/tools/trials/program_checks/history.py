@@ -90,8 +90,6 @@ class InputAborted(_Event, frozen=True, kw_only=True):
     """A transaction has written these records to the input, and is aborted."""
 
     lines: list[Line]
-    marker_count: int = 0
-    """How many abort markers follow the records: one in each of their partitions."""
 
 
 class Probed(_Event, frozen=True, kw_only=True):
@@ -322,6 +320,15 @@ class History(msgspec.Struct, kw_only=True, omit_defaults=True):
         if output not in self.tables_at_start or output not in self.tables:
             return False
         return self.tables_at_start[output].stamp == self.tables[output].stamp
+
+    @property
+    def has_failed_probe(self) -> bool:
+        """Whether the program was probed, and has then exited or had to be stopped."""
+        return any(
+            isinstance(event, Exited | Stopped) and event.at_s >= probe.at_s
+            for probe in self.events_of(Probed)
+            for event in self.events
+        )
 
     def lines_given(self, before: Event | None = None) -> list[Line]:
         """Return the input that the program was given, in all or before an event."""

@@ -31,12 +31,13 @@ class Ledger(msgspec.Struct, frozen=True, kw_only=True):
     dead_lettered: set[Line]
     """The records that are optional because a dead letter names them."""
     uncommitted: set[Line]
-    """The records that are optional because the malformed record has kept them uncommitted."""
+    """The records that are optional because an unreadable record has kept them uncommitted."""
     letters: Results
     """The dead letters that name a record, by their output. They do not count as results."""
     malformed_count: int
-    """How many optional records the scenario has made up, including the transaction markers that
-    the program may have got as records. No reference has their results."""
+    """How many optional records the scenario has made up. No reference has their results."""
+    has_unreadable_record: bool
+    """Whether the program has got a malformed record, or may have got a transaction marker."""
     forbidden: set[Line]
     """The records of aborted transactions."""
     unclear_letters: list[ResultRecord]
@@ -63,8 +64,8 @@ def build_ledger(history: History, profile: Profile) -> Ledger:
     naming = [(letter, line) for letter, line in matches.naming if line not in usual]
     texts = {(letter.key, letter.value) for letter, _ in naming}
     malformed_count = sum(event.has_malformed for event in history.events_of(InputGiven))
-    malformed_count += count_delivered_markers(history, profile)
-    ends = history.events_of(Ended) if malformed_count else []
+    has_unreadable_record = malformed_count > 0 or may_have_got_marker(history, profile)
+    ends = history.events_of(Ended) if has_unreadable_record else []
     return Ledger(
         given=given_lines,
         rejected={event.line for event in history.events_of(InputRejected)},
@@ -75,17 +76,17 @@ def build_ledger(history: History, profile: Profile) -> Ledger:
         },
         uncommitted={line for end in ends for line in end.uncommitted},
         malformed_count=malformed_count,
+        has_unreadable_record=has_unreadable_record,
         forbidden={line for event in history.events_of(InputAborted) for line in event.lines},
         unclear_letters=matches.unclear,
     )
 
 
-def count_delivered_markers(history: History, profile: Profile) -> int:
-    """Return how many transaction markers the program's library may have passed on as records."""
-    count = sum(event.marker_count for event in history.events_of(InputAborted))
-    if count and any(client.may_deliver_markers for client in profile.clients_in(history)):
-        return count
-    return 0
+def may_have_got_marker(history: History, profile: Profile) -> bool:
+    """Whether the input has a transaction marker that the library may deliver as a record."""
+    if not history.events_of(InputAborted):
+        return False
+    return any(client.may_deliver_markers for client in profile.clients_in(history))
 
 
 def _letters_among_results(history: History, profile: Profile, inputs: list[InputText]) -> Results:

@@ -403,14 +403,13 @@ def _check_outputs_have_results(options: CheckOptions, first: History, names: li
     if names and not empty:
         return
     hint = "--settle 30s if results come late"
-    if errors := first.dependency_errors:
-        why = (
-            f"it has gone on after errors of {errors[0].dependency}, so its writes may have failed"
-        )
-        raise Unhealthy(what, why, f"remove the cause of these errors, or {hint}")
     if not (options.has_state or options.has_postgres):
         hint += ", or --postgres NAME or --state COMMAND if they are in a database"
     why = "it has processed its input without writing anything, so there is nothing to compare"
+    if first.dependency_errors:
+        name = first.dependency_errors[0].dependency
+        why = f"it has gone on after errors of {name}, so its writes may have failed"
+        hint = f"remove the cause of these errors, or {hint}"
     raise Unhealthy(what, why, hint)
 
 

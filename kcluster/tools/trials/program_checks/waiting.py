@@ -13,7 +13,8 @@ after a start, commit or new result, because heartbeats and retries look like wo
 
 A program that has all its results, and lacks only a commit, may be idle: if an asynchronous commit
 fails, only the next record causes another. So it is *probed* once with further records, and is done
-if it commits them or exits. Fetches prove nothing, as some clients also fetch for a hung program.
+if it commits them. Fetches prove nothing, as some clients also fetch for a hung program. A run ends
+after its probe in any case, because the further records would distort what a restart does.
 
 A program that has used up its time is stopped and restarted once, and the rule applies again. One
 that exits is restarted until it has exited EXITS_MAX times. Only then is anything lost or stuck.
@@ -33,6 +34,7 @@ from kcluster.tools.trials.program_checks.history import (
     Event,
     Exited,
     FaultEnded,
+    History,
     InputGiven,
     Killed,
     NewResults,
@@ -68,6 +70,7 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
     is_fed: bool = False
     is_job: bool = False
     """Whether it exits when it has read its input. It then runs once for each portion."""
+    may_be_probed: bool = False
 
     @property
     def pending_s(self) -> float:
@@ -219,8 +222,8 @@ class Progress(msgspec.Struct, kw_only=True):
 
 def assess(progress: Progress, pace: Pace, results: Completeness, now_s: float) -> Status:
     """Apply the rule to a run that has made this progress, and has these results."""
-    if progress.has_crashed and progress.is_probed and not progress.stop:
-        return Status.DONE  # The program was not stuck, and need not accept a record twice.
+    if progress.is_probed and (progress.has_crashed or progress.is_stopped):
+        return Status.DONE
     if progress.has_crashed:
         return Status.CRASH_LOOP if progress.exit_count + 1 >= EXITS_MAX else Status.DOWN
     is_committed = progress.extent is CommitExtent.ALL
@@ -255,14 +258,20 @@ def assess(progress: Progress, pace: Pace, results: Completeness, now_s: float) 
     if (owes_commit and not leaves_last_record) or is_job_running or not is_quiet:
         if progress.stop:
             return Status.STUCK
-        can_be_probed = not (progress.is_probed or pace.is_job or pace.is_fed)
-        may_be_idle = results is Completeness.COMPLETE and is_quiet
-        return Status.IDLE if can_be_probed and may_be_idle else Status.STALLED
+        may_be_idle = results is Completeness.COMPLETE and is_quiet and not progress.is_probed
+        return Status.IDLE if may_be_idle and pace.may_be_probed else Status.STALLED
     if not is_missing:
         return Status.DONE
     if not progress.stop:
         return Status.OVERDUE
     return Status.DONE if _has_passed_input(progress, commits) else Status.STUCK
+
+
+def can_be_probed(history: History, pace: Pace) -> bool:
+    """Whether the program is a consumer that waits for input, and no malformed record may keep it
+    from committing."""
+    has_malformed = any(event.has_malformed for event in history.events_of(InputGiven))
+    return not (pace.is_job or pace.is_fed or has_malformed)
 
 
 def _expected_commits(progress: Progress, pace: Pace) -> CommitExtent:

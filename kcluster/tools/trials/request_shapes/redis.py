@@ -12,8 +12,9 @@ from kcluster.tools.trials.request_shapes.shape import CONNECT, RequestShape
 
 START: Final = re.compile(rb"\*\d{1,10}\r\n\$")
 INCOMPLETE_START: Final = re.compile(rb"\*\d{0,10}\r?\n?")
-ERROR: Final = re.compile(rb"(?:[+:*][^\r\n]*\r\n)*+-([^\r\n]+)")
-"""A simple error. In a pipeline or a transaction, responses of one line may come before it."""
+ERROR: Final = re.compile(rb"(?:[+:*][^\r\n]*\r\n)*+-([^\r\n]+?)(?:, with args|\r|$)")
+"""A simple error. In a pipeline or a transaction, responses of one line may come before it. The
+error for an unknown command goes on to quote the arguments, which may have secrets."""
 
 _ARRAY: Final = re.compile(rb"\*([1-9]\d{0,9})")
 _BULK_STRING: Final = re.compile(rb"\$(\d{1,10})")

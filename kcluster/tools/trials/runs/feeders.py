@@ -94,15 +94,12 @@ class TopicFeeder:
         self._firsts |= dict(reversed(written))
         self._ends |= {tp: offset + 1 for tp, offset in written}
 
-    def send_aborted(self, items: Iterable[Item]) -> int:
-        """Write the records in a transaction, abort it, and return the number of its markers."""
+    def send_aborted(self, items: Iterable[Item]) -> None:
         producer = Producer(cluster=self._cluster.name, transactional_id="kcluster-test-app")
         with producer, contextlib.suppress(_AbortTransaction), producer.transaction():
-            last_offsets = dict(self._write_records(producer, items))
+            for tp, last in dict(self._write_records(producer, items)).items():
+                self.offsets[tp].add(last + 1)  # the abort marker
             raise _AbortTransaction
-        for tp, last_offset in last_offsets.items():
-            self.offsets[tp].add(last_offset + 1)  # the abort marker
-        return len(last_offsets)
 
     def _write_records(
         self, producer: Producer, items: Iterable[Item]

@@ -8,6 +8,8 @@ import time
 from collections import Counter
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from kcluster.basics.partitions import TopicPartition
 from kcluster.cluster import Cluster
 from kcluster.errors import ApiError
@@ -128,7 +130,10 @@ class Recorder:
         self._observe_failed_request()
         if self.history.trial is None:
             self.history.protocols = self._dependencies.protocols
-            self.history.dependency_errors = self._dependencies.server_errors
+            self.history.dependency_errors = [
+                replace(error, text=self._setup.mask.hide_in_output(error.text, 0))
+                for error in self._dependencies.server_errors
+            ]
         try:
             self._feeder.refresh_progress()
             self._observe_commits()

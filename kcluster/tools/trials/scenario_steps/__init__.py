@@ -16,9 +16,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from msgspec.structs import replace
+
 from kcluster.tools.trials.program_checks.fault_points import Failure
 from kcluster.tools.trials.program_checks.history import History
 from kcluster.tools.trials.program_checks.profile import Profile
+from kcluster.tools.trials.program_checks.waiting import can_be_probed
 from kcluster.tools.trials.runs.finishing import finish_run
 from kcluster.tools.trials.runs.run import open_run
 from kcluster.tools.trials.runs.shared_setup import SharedSetup
@@ -66,8 +69,10 @@ def run_scenario(
     phases: InputPhases,
     *,
     is_second_try: bool,
+    may_probe: bool,
 ) -> None:
-    """Run the trial of `history` on a new cluster, and record there what happens."""
+    """Run the trial of `history` on a new cluster, and record there what happens. `may_probe`
+    allows a probe of a program that may be idle (see `waiting.py`)."""
     trial = history.trial
     assert trial is not None
     with open_run(setup, history, profile.pace) as run:
@@ -76,4 +81,5 @@ def run_scenario(
         )
         STEPS[trial.scenario_id](context)
         context.end_fault()
+        run.pace = replace(run.pace, may_be_probed=may_probe and can_be_probed(history, run.pace))
         finish_run(run, profile, setup.histories.references)

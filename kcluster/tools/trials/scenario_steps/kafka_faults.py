@@ -195,9 +195,9 @@ def send_aborted_records(context: TrialContext) -> None:
     assert isinstance(feeder, TopicFeeder)
 
     def send_aborted() -> None:
-        marker_count = feeder.send_aborted(run.encoded_records(lines))
+        feeder.send_aborted(run.encoded_records(lines))
         text = f"a transaction writes {pluralize(len(lines), 'record')}, and is aborted"
-        run.record(InputAborted, text, lines=lines, marker_count=marker_count)
+        run.record(InputAborted, text, lines=lines)
 
     context.run_until_fault_point()
     send_aborted()

@@ -273,5 +273,7 @@ class SweepRunner:
             finding.kind is FindingKind.DUPLICATES and finding.output not in self._profile.covering
             for finding in report.findings
         )
-        is_over = run.progress.is_stopped or run.progress.is_probed
-        return has_only_repetitions and not (is_behind or has_later_input or has_excuses or is_over)
+        is_stopped = run.progress.is_stopped
+        return has_only_repetitions and not (
+            is_behind or has_later_input or has_excuses or is_stopped
+        )

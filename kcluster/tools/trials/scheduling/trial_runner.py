@@ -322,17 +322,31 @@ class TrialRunner:
         self._report(history, trial)
         setup.progress.expect(trial, ())
 
-    def _try(self, trial: Trial, phases: InputPhases, *, is_second_try: bool) -> History:
+    def _try(
+        self, trial: Trial, phases: InputPhases, *, is_second_try: bool, may_probe: bool = True
+    ) -> History:
+        """Run a trial. If the program fails its probe, a further run without a probe shows what it
+        does after a restart."""
         history = History(trial=trial)
         under = [] if trial.scenario.aborts_input else phases.under
         try:
             self._results_without_faults(phases.before + under + phases.after)
             if trial.is_single:
                 self._results_without_faults(phases.before)
-            run_scenario(self._setup, self._profile, history, phases, is_second_try=is_second_try)
+            run_scenario(
+                self._setup,
+                self._profile,
+                history,
+                phases,
+                is_second_try=is_second_try,
+                may_probe=may_probe,
+            )
         except (FaultNotTriggered, ProgramExited) as error:
             history.abandoned = self._abandoned_by(error)
         self._add_needed_references(history)
+        if history.has_failed_probe and not history.abandoned:
+            self._report(history, trial)
+            return self._try(trial, phases, is_second_try=is_second_try, may_probe=False)
         return history
 
     # --- sweeps ---------------------------------------------------------------------------

@@ -27,10 +27,9 @@ def late_records(records):
     return copies(record for record in records if json.loads(record.value)["id"] >= PART)
 
 
-def open_carts(records):
-    """Each third record closes the cart that the two records before it have filled."""
-    number, item_count = divmod(len(records), 3)
-    return state(f"cart {chr(ord('a') + number)}") if item_count else state()
+def presence(records):
+    """Each third record logs the user out, and the others log the user in."""
+    return state("ada|online") if len(records) % 3 else state()
 
 
 def judge_empty_part(program):
@@ -39,13 +38,19 @@ def judge_empty_part(program):
     raise_if_contradicted(empty, program.references, program.profile.outputs)
 
 
-@pytest.mark.parametrize("process", [copies, counters])
-def test_results_for_a_part_of_its_input_contradict_an_empty_reference(process):
+def test_records_for_a_part_of_its_input_contradict_an_empty_reference():
     with pytest.raises(Unhealthy, match="none in others"):
-        judge_empty_part(Program(process))
+        judge_empty_part(Program(copies))
 
 
-@pytest.mark.parametrize("process", [late_records, open_carts])
+def test_rows_for_the_same_input_contradict_an_empty_reference():
+    program = Program(counters)
+    program.references.append(reference_history(program.lines[:PART], program.results_of))
+    with pytest.raises(Unhealthy, match="none in others"):
+        judge_empty_part(program)
+
+
+@pytest.mark.parametrize("process", [late_records, presence])
 def test_a_program_that_filters_or_deletes_may_leave_no_results(process):
     program = Program(process)
     assert not any(program.results_of(program.lines[:PART]).values())

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from kcluster.tools.trials.program_checks.check import check
 from kcluster.tools.trials.program_checks.decision import Circumstances, allows_pass
 from kcluster.tools.trials.program_checks.results import STATE, FindingKind, ResultRecord
-from tests.support.histories import LIBRDKAFKA, ORDERS, At, Program, copies, forever, summary
+from tests.support.histories import LIBRDKAFKA, ORDERS, At, Program, copies, forever, order, summary
 
 BEFORE = ORDERS[:4]
 ABORTED = ORDERS[-4:]
@@ -56,3 +56,7 @@ def test_a_crash_at_a_marker_does_not_excuse_missing_results_of_committed_record
 def test_a_crash_at_a_marker_does_not_hide_aborted_records_that_fail_the_test(process):
     assert lets_test_pass(crashing_run("kafka-go", BEFORE + ABORTED, process))
     assert not lets_test_pass(crashing_run("kafka-go", BEFORE + ABORTED, process, EXACTLY_ONCE))
+
+
+def test_a_marker_does_not_excuse_a_result_that_no_input_explains():
+    assert not lets_test_pass(crashing_run("kafka-go", [*BEFORE, order(99)]))

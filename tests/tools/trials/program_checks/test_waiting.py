@@ -443,8 +443,8 @@ def test_a_reference_without_commits_does_not_wait_for_one():
     ("events", "status"),
     [
         ([FAULT_END], Status.DONE),
-        ([FAULT_END, LATER_INPUT], Status.IDLE),
-        ([FULL_COMMIT, LATER_INPUT, FAULT_END], Status.IDLE),
+        ([FAULT_END, LATER_INPUT], Status.STALLED),
+        ([FULL_COMMIT, LATER_INPUT, FAULT_END], Status.STALLED),
     ],
     ids=["no commit yet", "input after the fault", "an earlier commit"],
 )
@@ -489,26 +489,25 @@ AFTER_PROBE_S = 1 + PENDING_S + 5
 """Shortly after a program that has written its results at once is probed."""
 
 
-@pytest.mark.parametrize(
-    "reaction", [At(AFTER_PROBE_S, commits=ALL, results=REPEATED), At(AFTER_PROBE_S, exits=1)]
-)
-def test_a_program_that_only_lacks_a_commit_is_done_if_it_reacts_to_further_records(reaction):
+def test_a_program_that_only_lacks_a_commit_is_done_if_it_commits_further_records():
     program = Program()
-    history = program.history([At(1, results=COMPLETE), reaction])
+    life = [At(1, results=COMPLETE), At(AFTER_PROBE_S, commits=ALL, results=REPEATED)]
+    history = program.history(life, may_probe=True)
     assert history.events_of(Probed)
-    assert not history.events_of(Stopped)
+    assert not history.has_failed_probe
     assert summary(program.check(history)) == set()
 
 
-def test_a_program_that_ignores_further_records_is_stuck_and_their_results_do_not_count():
-    assert Program().outcome([At(1, results=COMPLETE)], finishes(REPEATED)) == {"stuck"}
+def test_a_program_that_ignores_further_records_is_stuck():
+    program = Program()
+    history = program.history([At(1, results=COMPLETE)], may_probe=True)
+    assert history.has_failed_probe
+    assert summary(program.check(history)) == {"stuck"}
 
 
-def test_a_program_that_ignores_further_records_after_a_restart_too_is_not_compared():
-    assert Program().outcome([At(1, results=COMPLETE)], []) == {"stuck", "not compared"}
-
-
-def test_a_program_with_missing_results_gets_no_records_that_could_make_up_for_them():
-    history = Program().history([At(1, results=LACKING)], finishes(COMPLETE))
+@pytest.mark.parametrize(("results", "scenario"), [(LACKING, "hold-one"), (COMPLETE, "garbage")])
+def test_a_program_with_missing_results_or_a_malformed_record_is_not_probed(results, scenario):
+    lifetimes = [At(1, results=results)], finishes(COMPLETE)
+    history = Program().history(*lifetimes, scenario=scenario, may_probe=True)
     assert history.events_of(Stopped)
     assert not history.events_of(Probed)
