@@ -369,6 +369,7 @@ EXPLAINED = [
         says="does not exist (SQLSTATE 42703)", never_says="--postgres NAME",
     ),
     Entry("after ignore stored-once redis wrong-type", NO_VERDICT, "refuse", says="WRONGTYPE"),
+    Entry("after exit stored-once redis wrong-type", NO_VERDICT, "refuse", says="remove the cause"),
     Entry("after ignore stored-rows http wrong-method", NO_VERDICT, "refuse", says=": 501 "),
     # A reference without results is repeated, and a filter may write nothing for some input.
     Entry("transaction exit records idle-once", HELD, "aborted", "", f"{ONCE} --strict", **QUICK),

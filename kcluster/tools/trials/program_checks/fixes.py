@@ -123,8 +123,8 @@ _KAFKA_GO: Final[Words] = {
     Change.ACKS_ALL: "set RequiredAcks: kafka.RequireAll in the Writer",
     Change.IDEMPOTENCE: "it has no idempotent producer; franz-go has one by default",
     Change.EARLIEST: "set StartOffset: kafka.FirstOffset in the ReaderConfig",
-    Change.READ_COMMITTED: "it delivers aborted records also with ReadCommitted; use franz-go with"
-    " kgo.FetchIsolationLevel(kgo.ReadCommitted())",
+    Change.READ_COMMITTED: "ReadCommitted is not enough, because it still delivers aborted records;"
+    " use franz-go with kgo.FetchIsolationLevel(kgo.ReadCommitted())",
     Change.COMMIT_AFTER_WRITE: "read with FetchMessage, not ReadMessage; call WriteMessages without"
     " Async, exit on an error, and then CommitMessages",
     Change.COMMIT_AFTER_WORK: "read with FetchMessage, not ReadMessage, and call CommitMessages"

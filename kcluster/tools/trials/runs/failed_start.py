@@ -243,6 +243,10 @@ def _explain_unfinished_input(observed: Observations) -> Explanation:
     if observed.unused_dependencies:
         name = observed.unused_dependencies[0]
         return Explanation(f"{observation}, and has sent nothing to {name}", _check_input(observed))
+    if history.dependency_errors:
+        name = history.dependency_errors[0].dependency
+        hint = f"remove the cause of these errors, or {MORE_TIME} if the program is only slow"
+        return Explanation(f"{observation}, and has got errors from {name}", hint)
     if observed.is_busy or (observed.is_working and observed.exit_code is None):
         return Explanation(f"{observation}, and is still busy", MORE_TIME)
     if history.written or observed.exit_code is not None:
