@@ -112,6 +112,7 @@ nav:
   - Internals:
       - internals/architecture.md
       - internals/invariants.md
+      - internals/portions.md
       - internals/simulator.md
       - internals/benchmarks.md
       - internals/contributing.md

@@ -8,6 +8,7 @@ Begin with `turn.py`: each state machine takes events and writes its output into
     metadata/                  the metadata log, and the image of the cluster that results from it
     sasl/                      the mechanisms with which clients authenticate
     purgatory, state_watchers  requests that wait; connections that subscribe to a process's state
+    portions                   spreads work over several turns
     cluster_clock              real time, and the jumps by which users have moved it forward
     traces                     the state changes that are reported as events
     group_event_texts          the traces about the members of groups, in words

@@ -264,11 +264,13 @@ class Turn:
     all turns."""
 
     __slots__ = (
-        "appends", "before_writes", "clock", "closes", "disk", "long_turns", "now_ms", "replies",
-        "sends", "timers", "traces", "wall_ms",
+        "appends", "before_writes", "clock", "closes", "disk", "long_turns", "now_ms", "number",
+        "replies", "sends", "timers", "traces", "wall_ms",
     )  # fmt: skip
 
     def __init__(self) -> None:
+        self.number = 0
+        """Counts the turns, because several may have the same time."""
         self.now_ms = 0
         """Monotonic clock: for deadlines, leases and lag."""
         self.wall_ms = 0
@@ -457,6 +459,7 @@ bug."""
 def run_turn(core: StateMachine, events: Sequence[Event], turn: Turn, world: World) -> None:
     """Run one pass of the event loop: give all `events` to the state machine `core`, and let
     `world` carry out the disk operations, messages, replies and timers that result."""
+    turn.number += 1
     turn.now_ms, real_ms = world.clock()
     turn.wall_ms = real_ms + turn.clock.ahead_ms
     handle = core.handle

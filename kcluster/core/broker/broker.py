@@ -40,7 +40,7 @@ from kcluster.core.broker.forwarding import RequestForwarder
 from kcluster.core.broker.groups import GroupCoordinator
 from kcluster.core.broker.inter_broker_client import InterBrokerClient
 from kcluster.core.broker.liveness_probes import BrokerLiveness
-from kcluster.core.broker.log_portions import LogPortions, PortionDue
+from kcluster.core.broker.log_portions import LogPortions
 from kcluster.core.broker.metadata_updates import MetadataUpdates
 from kcluster.core.broker.peer_liveness import PeerProcesses
 from kcluster.core.broker.pending_work import PendingWork
@@ -51,7 +51,7 @@ from kcluster.core.broker.read_positions import ReadPositions
 from kcluster.core.broker.refused_first_batches import RefusedFirstBatches
 from kcluster.core.broker.replicas import LocalReplicas
 from kcluster.core.broker.request_outcomes import RequestOutcomes
-from kcluster.core.broker.roles import MetadataApplyDue, ReplicaRoles
+from kcluster.core.broker.roles import ReplicaRoles
 from kcluster.core.broker.shutdown import Shutdown, ShutdownOverdue
 from kcluster.core.broker.skipped_records import SkippedRecords
 from kcluster.core.broker.state import BrokerState
@@ -64,6 +64,7 @@ from kcluster.core.coordinators.groups.sessions import SessionExpiryDue
 from kcluster.core.log.checkpoints import CLEAN_SHUTDOWN
 from kcluster.core.log.partition_log import RestartKind
 from kcluster.core.metadata.image import ClusterImage
+from kcluster.core.portions import PortionDue
 from kcluster.core.purgatory import Deadlines, DeadlinesDue
 from kcluster.core.replication.follower import IncomingStreams, StreamRetryDue
 from kcluster.core.replication.push_sessions import OutgoingStreams, ThrottleDue, WatermarksDue
@@ -182,7 +183,6 @@ class BrokerCore:
             state=state,
             pending_work=pending_work,
             forwards=forwards,
-            deadlines=deadlines,
             random=random,
             shares=lambda: self.context.shares,
         )
@@ -281,7 +281,6 @@ class BrokerCore:
             HeartbeatDue: lambda _, turn: self.channel.on_heartbeat_due(turn),
             RegisterDue: lambda _, turn: self.channel.on_register_due(turn),
             ShutdownOverdue: self.shutdown.on_overdue,
-            MetadataApplyDue: self.roles.on_apply_due,
             PortionDue: lambda event, turn: event.portions.end_pause(turn),
             WatchersDue: self.status.update_watchers,
             **self.periodic_tasks.events,
@@ -422,11 +421,7 @@ class BrokerCore:
             compactions.on_writes_done(turn)
         if self.replica_set.moved or self.checkpoints.depending:
             self.replica_set.on_writes_done()
-        if self.log_portions.changed_logs:
-            self.log_portions.end_portion(turn)
-        if self._first_flushes.changed_logs:
-            self._first_flushes.end_portion(turn)
-        if self.roles.has_applied:
+        if self.roles.deferred:
             self.roles.create_deferred_replicas(turn)
 
     def _advance_dirty_replicas(self, turn: Turn) -> None:

@@ -44,7 +44,7 @@ CREATED_MS: Final = 2000
 
 
 class ShardLoadDue(Timer, msgspec.Struct):
-    """Read the next part of a shard's log."""
+    """Read the next part of a shard's log. A part is a whole portion, so nothing counts work."""
 
     shard: Shard
     replica: Replica

@@ -1,8 +1,7 @@
 """The groups that this broker coordinates. It leads their partitions of `__consumer_offsets`.
 
-Requests reach the shard of their group by `run_on_shard` (`coordinator_topic.py`),
-`run_on_group_shard`, `run_in_order` or `serve_each_group`. The code of groups is imported when the
-broker first needs it, since many brokers never do. Sessions have their own deadlines, so that
+Each request reaches the shard of its group by `serve_group`. The code of groups is imported when
+the broker first needs it, since many brokers never do. Sessions have their own deadlines, so that
 thousands of group members do not count towards the limit of waiting requests.
 """
 
@@ -40,7 +39,6 @@ if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.share.group import ShareGroup
     from kcluster.core.coordinators.groups.table import AnyGroup
     from kcluster.core.coordinators.shard import ShardLog
-    from kcluster.core.purgatory import Deadlines
 
 W = TypeVar("W")
 R = TypeVar("R")
@@ -55,7 +53,6 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
         state: BrokerState,
         pending_work: PendingWork,
         forwards: RequestForwarder,
-        deadlines: Deadlines,
         random: Random,
         shares: Callable[[], share_table.ShareGroupHost],
     ) -> None:
@@ -65,7 +62,7 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
         self._random = random
         self._shares = shares
         self.sessions = SessionDeadlines()
-        self._decisions = DecisionQueue(deadlines)
+        self._decisions = DecisionQueue()
         self.streams_warnings = EventRateLimit()
         self._topic_names: set[str] = set()
         """All topics at the last change. A different set means that patterns of subscriptions may
@@ -107,30 +104,21 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
 
     # --- requests -------------------------------------------------------------------------
 
-    def run_on_group_shard(
+    def serve_group(
         self,
         turn: Turn,
         id: str,
         handler: Callable[[Turn, GroupShard], None],
         refuse: Respond[ErrorCode],
+        *,
+        needs_id: bool = False,
+        is_costly: bool = False,
     ) -> None:
-        """Call `handler` with the coordinator shard of a group, like `run_on_shard`, but refuse an
-        empty group id with INVALID_GROUP_ID."""
-        if id:
-            self.run_on_shard(turn, id, handler, refuse)
-        else:
-            refuse(turn, ErrorCode.INVALID_GROUP_ID)
+        """Call `handler` with the shard of a group, or `refuse` as `run_on_shard` does.
 
-    def run_in_order(
-        self,
-        turn: Turn,
-        id: str,
-        handler: Callable[[Turn, GroupShard], None],
-        refuse: Respond[ErrorCode],
-    ) -> None:
-        """Call `handler` with the coordinator shard of a group, like `run_on_shard`, for a request
-        that may cause much work. The request waits in the `DecisionQueue` if this turn has
-        reached its limit of work, or if other decisions are waiting."""
+        With `needs_id`, an empty group id is refused with INVALID_GROUP_ID. A request that
+        `is_costly` waits in the `DecisionQueue` if this turn has reached its limit of work, or if
+        other decisions are waiting."""
 
         def decide(later_turn: Turn) -> None:
             if self._state.may_serve:
@@ -145,8 +133,11 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
             else:
                 self._decisions.run(later_turn, id, decide)
 
-        # Requests enter the queue after the loading, because all that waited for it come at once.
-        self.run_on_shard(turn, id, enqueue, refuse)
+        if needs_id and not id:
+            refuse(turn, ErrorCode.INVALID_GROUP_ID)
+        else:
+            # Requests enter the queue after the loading, because all that waited come at once.
+            self.run_on_shard(turn, id, enqueue if is_costly else handler, refuse)
 
     def serve_each_group(
         self,
@@ -163,23 +154,20 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
         """Serve a request that has a part for each of several groups.
 
         `handler(turn, shard, part, reply)` calls `reply` with the result of a part, now or later.
-        The result of a refused part is `refusal(id, error)`. A part is refused as by
-        `run_on_shard`, with `needs_id` as by `run_on_group_shard`, or with `is_costly` as by
-        `run_in_order`. `respond` gets all results in the order of the parts. `id_of` returns the
-        group id of a part; by default, the parts are the ids."""
+        The result of a refused part is `refusal(id, error)`; see `serve_group`. `respond` gets all
+        results in the order of the parts. `id_of` returns the group id of a part; by default, the
+        parts are the ids."""
         from kcluster.core.broker.combined_response import CombinedResponse  # noqa: PLC0415 - see above
-
-        serve = self.run_on_group_shard if needs_id else self.run_on_shard
-        if is_costly:
-            serve = self.run_in_order
 
         def serve_one_group(part: W, reply: Respond[R]) -> None:
             id = id_of(part)
-            serve(
+            self.serve_group(
                 turn,
                 id,
                 lambda later_turn, shard: handler(later_turn, shard, part, reply),
                 lambda later_turn, error: reply(later_turn, refusal(id, error)),
+                needs_id=needs_id,
+                is_costly=is_costly,
             )
 
         combined = CombinedResponse(turn, len(parts), respond)

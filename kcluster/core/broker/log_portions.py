@@ -14,9 +14,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
-from kcluster.core.turn import Timer, Turn
+from kcluster.core.portions import Portions
+from kcluster.core.turn import Turn
 
 if TYPE_CHECKING:
     from kcluster.core.broker.state import BrokerState
@@ -41,12 +40,6 @@ def portion_size(state: BrokerState) -> int:
     return max(len(state.replicas) // PORTIONS, PORTION_MIN)
 
 
-class PortionDue(Timer, msgspec.Struct):
-    """The timer for the end of the pause after a portion."""
-
-    portions: LogPortions
-
-
 class LogPortions:
     """A queue of changes to a broker's logs."""
 
@@ -54,31 +47,21 @@ class LogPortions:
         self._state = state
         self._waiting: dict[Replica, LogChange] = {}
         """The changes in the order of their arrival, at most one for each replica."""
-        self._is_pausing = False
-        self.changed_logs = 0
-        """How many logs this turn has changed. If there are any, call `end_portion`."""
+        self._portions = Portions(lambda: portion_size(state), self._fill_portion)
 
     def add(self, replica: Replica, change: LogChange, turn: Turn) -> None:
         """Make a change now, or with a later portion. It replaces a waiting change of the same
         replica."""
         self._waiting[replica] = change
-        if not self._is_pausing:
-            self._fill_portion(turn)
-
-    def end_pause(self, turn: Turn) -> None:
-        self._is_pausing = False
         self._fill_portion(turn)
 
-    def end_portion(self, turn: Turn) -> None:
-        """Begin the pause. Call this after the events of the turn."""
-        self.changed_logs = 0
+    def _fill_portion(self, turn: Turn) -> None:
+        if not self._waiting:
+            return
+        while self._waiting and self._portions.room(turn):
+            change = self._waiting.pop(next(iter(self._waiting)))
+            self._portions.count(turn, 1)
+            change(turn)
         pause_ms = len(self._state.replicas) // PORTIONS * PAUSE_PER_LOG_MS
         if pause_ms or self._waiting:
-            self._is_pausing = True
-            turn.set_timer(pause_ms, PortionDue(self))
-
-    def _fill_portion(self, turn: Turn) -> None:
-        while self._waiting and self.changed_logs < portion_size(self._state):
-            change = self._waiting.pop(next(iter(self._waiting)))
-            self.changed_logs += 1
-            change(turn)
+            self._portions.resume_after(turn, pause_ms)

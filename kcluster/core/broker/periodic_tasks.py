@@ -300,5 +300,5 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True, kw_only=True):
 
 def _reschedule(turn: Turn, task: Timer, interval_ms: int, *, has_more: bool) -> None:
     """Start the task again after its interval, or after a short pause if it has more to delete or
-    abort."""
+    abort. Such a task needs no `Portions`, because no event adds to its work within a turn."""
     turn.set_timer(min(EXPIRY_PAUSE_MS, interval_ms) if has_more else interval_ms, task)

@@ -26,10 +26,11 @@ import msgspec
 from kcluster.basics.partitions import TopicPartition
 from kcluster.core import traces
 from kcluster.core.log import damage
+from kcluster.core.portions import Portions
 from kcluster.core.replication.follower_progress import NEVER
 from kcluster.core.replication.leader import LeaderState
 from kcluster.core.replication.replica import Replica
-from kcluster.core.turn import MessageReceived, Timer, Turn
+from kcluster.core.turn import MessageReceived, Turn
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 
@@ -67,11 +68,7 @@ class EarlyFollowerRequest(msgspec.Struct, frozen=True):
     until_ms: int
 
 
-class MetadataApplyDue(Timer, msgspec.Struct):
-    """Apply the next part of a metadata change."""
-
-
-class ReplicaRoles(msgspec.Struct, eq=False, kw_only=True):
+class ReplicaRoles(msgspec.Struct, eq=False, dict=True, kw_only=True):
     _state: BrokerState
     _pending_work: PendingWork
     _peers: PeerProcesses
@@ -81,23 +78,18 @@ class ReplicaRoles(msgspec.Struct, eq=False, kw_only=True):
     _channel: ControllerChannel
     _role_changed: Callable[[Replica, Turn], None]
     """Is called when this broker begins or ceases to lead a partition."""
-    _deferred: list[tuple[TopicPartition, bytes]] = []
-    """Replicas to create as soon as an old directory of the same name is renamed."""
     _early: dict[PartitionKey, dict[int, EarlyFollowerRequest]] = {}
     """By partition and follower."""
     _changed: dict[PartitionKey, None] = {}
     """Partitions whose newest state is not applied yet, in the order in which they will be
     applied."""
-    _is_armed: bool = False
-    """A `MetadataApplyDue` timer is running."""
-    _room: int = PARTITIONS_PER_TURN
-    """How many more partitions may be applied in this turn, which may bring several metadata
-    changes."""
-    has_applied: bool = False
-    """Whether this turn has applied partitions, so that `create_deferred_replicas` has to be
-    called."""
+    deferred: list[tuple[TopicPartition, bytes]] = []
+    """Replicas to create as soon as an old directory of the same name is renamed."""
     proposing: dict[Replica, None] = {}
     """Replicas with a proposed ISR change that the controller has not decided yet."""
+
+    def __post_init__(self) -> None:
+        self._portions = Portions(lambda: PARTITIONS_PER_TURN, self._apply_next_portion)
 
     # --- metadata -------------------------------------------------------------------------
 
@@ -118,7 +110,7 @@ class ReplicaRoles(msgspec.Struct, eq=False, kw_only=True):
         """Apply the queued metadata changes of up to `PARTITIONS_PER_TURN` partitions now, and
         schedule the rest, so that requests are served in between."""
         self._expire_early_requests(turn)
-        self._apply_next_partitions(turn)
+        self._apply_next_partitions(turn, self._portions.room(turn))
 
     def _nonempty_first_key(self, key: PartitionKey) -> tuple[bool, PartitionKey]:
         """A sort key: partitions with records come first, because clients may wait for their new
@@ -128,12 +120,11 @@ class ReplicaRoles(msgspec.Struct, eq=False, kw_only=True):
         replica = self._state.replicas.get(TopicPartition(name, partition))
         return replica is None or not replica.log.log_end_offset, key
 
-    def on_apply_due(self, event: MetadataApplyDue, turn: Turn) -> None:
-        self._is_armed = False
+    def _apply_next_portion(self, turn: Turn) -> None:
         if self._state.is_closing:
             return
         before = self._state.applied_offset
-        self._apply_next_partitions(turn)
+        self._apply_next_partitions(turn, self._portions.room(turn))
         if self._state.applied_offset > before:
             self._channel.report_offline_logs(turn, self.is_leader_or_in_isr)
             self._channel.send_heartbeat(turn)
@@ -142,24 +133,21 @@ class ReplicaRoles(msgspec.Struct, eq=False, kw_only=True):
         """Apply the queued metadata changes of all partitions now. This is done before the logs are
         closed, because the controller expects these replicas to exist after the next start."""
         while self._changed or self._replica_set.has_dirs_to_purge:
-            self._room = PARTITIONS_PER_TURN
-            self._apply_next_partitions(turn)
+            self._apply_next_partitions(turn, PARTITIONS_PER_TURN)
 
-    def _apply_next_partitions(self, turn: Turn) -> None:
-        self.has_applied = True
+    def _apply_next_partitions(self, turn: Turn, room: int) -> None:
         replicas = self._replica_set
-        keys = list(islice(self._changed, self._room))
+        keys = list(islice(self._changed, room))
         for key in keys:
             del self._changed[key]
             self._apply_partition(*key, turn)
             self._open_waiting_streams(key, turn)
-        self._room -= len(keys)
-        self._room -= replicas.purge_removed_dirs(turn, self._room)
+        purged_count = replicas.purge_removed_dirs(turn, room - len(keys))
+        self._portions.count(turn, len(keys) + purged_count)
         if not self._changed:
             self._state.applied_offset = self._state.image.next_offset
-        if (self._changed or replicas.has_dirs_to_purge) and not self._is_armed:
-            self._is_armed = True
-            turn.set_timer(0, MetadataApplyDue())
+        if self._changed or replicas.has_dirs_to_purge:
+            self._portions.resume_after(turn, pause_ms=0)
 
     def _apply_partition(self, topic_id: bytes, partition: int, turn: Turn) -> None:
         topic = self._state.image.topic_by_id(topic_id)
@@ -174,7 +162,7 @@ class ReplicaRoles(msgspec.Struct, eq=False, kw_only=True):
             return
         if replica is None:
             if not self._replica_set.try_free_directory(turn, tp):
-                self._deferred.append((tp, topic_id))
+                self.deferred.append((tp, topic_id))
                 return
             replica = self._replica_set.create(turn, tp, topic_id)
         assert replica.topic_id == topic_id
@@ -198,11 +186,9 @@ class ReplicaRoles(msgspec.Struct, eq=False, kw_only=True):
     def create_deferred_replicas(self, turn: Turn) -> None:
         """Create the replicas whose names were taken by old directories, which are renamed now.
 
-        Call this in each turn that has applied partitions, after its events."""
-        self.has_applied = False
-        self._room = PARTITIONS_PER_TURN
-        deferred = self._deferred
-        self._deferred = []
+        Call this after the writes of a turn that has `deferred` any."""
+        deferred = self.deferred
+        self.deferred = []
         for tp, topic_id in deferred:
             if self._replica_set.try_free_directory(turn, tp):
                 self._apply_partition(topic_id, tp.partition, turn)

@@ -56,6 +56,6 @@ def handle(
     if GROUP_VERSION not in broker.state.features:
         refuse(turn, ErrorCode.UNSUPPORTED_VERSION)
     elif request.group_id:
-        broker.groups.run_in_order(turn, request.group_id, run_heartbeat, refuse)
+        broker.groups.serve_group(turn, request.group_id, run_heartbeat, refuse, is_costly=True)
     else:
         refuse(turn, ErrorCode.INVALID_REQUEST, "GroupId can't be empty.")

@@ -47,7 +47,7 @@ def handle(
         except ApiError as error:
             respond(later_turn, error.code, error.message)
 
-    broker.groups.run_on_group_shard(turn, request.group_id, delete_offsets, respond)
+    broker.groups.serve_group(turn, request.group_id, delete_offsets, respond, needs_id=True)
 
 
 def _topic_result(

@@ -35,4 +35,4 @@ def handle(broker: BrokerContext, call: Call, request: HeartbeatRequest, turn: T
             rebalance.handle_heartbeat(shard, request.group_id, *member, later_turn)
         call.respond(later_turn, HeartbeatResponse())
 
-    broker.groups.run_on_group_shard(turn, request.group_id, run_heartbeat, refuse)
+    broker.groups.serve_group(turn, request.group_id, run_heartbeat, refuse, needs_id=True)

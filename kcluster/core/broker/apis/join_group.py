@@ -52,7 +52,7 @@ def handle(broker: BrokerContext, call: Call, request: JoinGroupRequest, turn: T
             may_see_topic=may_describe,
         )
 
-    broker.groups.run_on_group_shard(turn, request.group_id, join, refuse)
+    broker.groups.serve_group(turn, request.group_id, join, refuse, needs_id=True)
 
 
 def _refusal_cause(broker: BrokerContext, request: JoinGroupRequest, error: int) -> str:

@@ -61,7 +61,7 @@ def handle(broker: BrokerContext, call: Call, request: LeaveGroupRequest, turn: 
 
         classic_members.handle_leave(shard, group, members, later_turn, on_members_removed)
 
-    broker.groups.run_on_group_shard(turn, request.group_id, leave, refuse)
+    broker.groups.serve_group(turn, request.group_id, leave, refuse, needs_id=True)
 
 
 def _remove_member(

@@ -109,4 +109,4 @@ def handle(broker: BrokerContext, call: Call, request: OffsetCommitRequest, turn
             version=version,
         )
 
-    broker.groups.run_on_shard(turn, request.group_id, commit, respond)
+    broker.groups.serve_group(turn, request.group_id, commit, respond)

@@ -61,4 +61,4 @@ def handle(broker: BrokerContext, call: Call, request: OffsetDeleteRequest, turn
         ]
         commits.delete_offsets(shard, request.group_id, allowed_partitions, later_turn, respond)
 
-    broker.groups.run_on_group_shard(turn, request.group_id, delete_offsets, respond)
+    broker.groups.serve_group(turn, request.group_id, delete_offsets, respond, needs_id=True)

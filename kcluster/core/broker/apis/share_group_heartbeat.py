@@ -51,4 +51,4 @@ def handle(
     except ApiError as error:
         refuse(turn, error.code, error.message)
     else:
-        broker.groups.run_in_order(turn, request.group_id, run_heartbeat, refuse)
+        broker.groups.serve_group(turn, request.group_id, run_heartbeat, refuse, is_costly=True)

@@ -41,4 +41,4 @@ def handle(broker: BrokerContext, call: Call, request: SyncGroupRequest, turn: T
     elif needs_protocol and not (request.protocol_type and request.protocol_name):
         refuse(turn, ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     else:
-        broker.groups.run_on_shard(turn, request.group_id, sync, refuse)
+        broker.groups.serve_group(turn, request.group_id, sync, refuse)

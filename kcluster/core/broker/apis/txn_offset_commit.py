@@ -77,7 +77,7 @@ def handle(broker: BrokerContext, call: Call, request: TxnOffsetCommitRequest, t
         if errors:
             respond(later_turn, _verification_error(errors[tp], version))
         elif broker.state.may_serve:
-            broker.groups.run_on_shard(later_turn, group_id, commit, respond)
+            broker.groups.serve_group(later_turn, group_id, commit, respond)
         else:
             # Another broker may coordinate the group by now (INV-19). The client tries again.
             call.close_connection(later_turn, "the broker may no longer coordinate the group")
@@ -101,7 +101,7 @@ def handle(broker: BrokerContext, call: Call, request: TxnOffsetCommitRequest, t
     if not group_id:
         respond(turn, ErrorCode.INVALID_GROUP_ID)
     elif not entries or not broker.transaction_verifier.is_needed(tp, producer, adds=adds):
-        broker.groups.run_on_shard(turn, group_id, commit, respond)
+        broker.groups.serve_group(turn, group_id, commit, respond)
     else:
         id = request.transactional_id
         try:

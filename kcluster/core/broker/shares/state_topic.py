@@ -17,6 +17,7 @@ from kcluster.config import TOPIC_SETTINGS
 from kcluster.core.broker.combined_response import CombinedResponse
 from kcluster.core.broker.coordinator_topic import CoordinatorTopic
 from kcluster.core.coordinators.share_state import ShareStateShard
+from kcluster.core.portions import Portions
 from kcluster.core.purgatory import Deadlines, DelayedCall
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
@@ -65,8 +66,7 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
         self._bus_requests = bus_requests
         self._queued: QueuedCommands = []
         """The commands that are not sent yet, in their order."""
-        self._next_portion = DelayedCall(self.send_queued_commands)
-        """Waits while commands are left over from an earlier turn, and then sends them."""
+        self._portions = Portions(lambda: COMMANDS_PER_TURN, self.send_queued_commands)
         self._pauses_ms: dict[int | None, int] = {}
         """The next pause for each partition whose last commands have all failed."""
         self._places: dict[tuple[ShareKey, int], int | None] = {}
@@ -127,14 +127,14 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
     def send_queued_commands(self, turn: Turn) -> None:
         """Send the next queued commands to the share coordinators, in one request for each
         partition of `__share_group_state`."""
-        if self._next_portion.due_ms:
-            return
-        by_partition: dict[int | None, QueuedCommands] = {}
-        for command, done in self._queued[:COMMANDS_PER_TURN]:
-            by_partition.setdefault(self._state_partition(command.key), []).append((command, done))
-        del self._queued[:COMMANDS_PER_TURN]
+        portion = self._queued[: self._portions.room(turn)]
+        del self._queued[: len(portion)]
+        self._portions.count(turn, len(portion))
         if self._queued:
-            self._deadlines.add(turn, 1, self._next_portion)
+            self._portions.resume_after(turn)
+        by_partition: dict[int | None, QueuedCommands] = {}
+        for command, done in portion:
+            by_partition.setdefault(self._state_partition(command.key), []).append((command, done))
         for state_partition, commands in by_partition.items():
             self._send_commands(turn, state_partition, commands)
 

@@ -16,7 +16,7 @@ from collections import OrderedDict, deque
 from collections.abc import Callable
 from typing import Final
 
-from kcluster.core.purgatory import Deadlines, DelayedCall
+from kcluster.core.portions import Portions
 from kcluster.core.turn import Turn
 
 WORK_PER_TURN: Final = 2_000
@@ -31,16 +31,11 @@ Decision = Callable[[Turn], None]
 
 
 class DecisionQueue:
-    def __init__(self, deadlines: Deadlines) -> None:
-        """`deadlines` must not be those of sessions, which a stall of the broker postpones."""
-        self._deadlines = deadlines
+    def __init__(self) -> None:
+        self._portions = Portions(lambda: WORK_PER_TURN, self._run_waiting)
         self._waiting: OrderedDict[str, deque[Decision]] = OrderedDict()
         """The waiting decisions by group id, with the group that comes next first."""
         self._waiting_count = 0
-        self._timer = DelayedCall(self._run_waiting)
-        self._work = 0
-        self._work_at_ms = 0
-        """The time of the turn that has done `_work`. Turns with the same time count as one."""
 
     @property
     def is_full(self) -> bool:
@@ -48,20 +43,20 @@ class DecisionQueue:
 
     def count_work(self, turn: Turn, work: int) -> None:
         """Add to the work that this turn has done."""
-        self._work = self._work_of(turn) + work
-        self._work_at_ms = turn.now_ms
+        self._portions.count(turn, work)
+        if not self._portions.room(turn):
+            self._portions.resume_after(turn)
 
     def run(self, turn: Turn, group_id: str, decision: Decision) -> None:
         """Make a decision about a group now, or in a later turn."""
-        if not self._waiting and self._work_of(turn) < WORK_PER_TURN:
+        if not self._waiting and self._portions.room(turn):
             decision(turn)
             return
         self._waiting.setdefault(group_id, deque()).append(decision)
         self._waiting_count += 1
-        self._start_timer(turn)
 
     def _run_waiting(self, turn: Turn) -> None:
-        while self._waiting and self._work_of(turn) < WORK_PER_TURN:
+        while self._waiting and self._portions.room(turn):
             group_id, decisions = self._waiting.popitem(last=False)
             decision = decisions.popleft()
             self._waiting_count -= 1
@@ -70,11 +65,5 @@ class DecisionQueue:
             # Even a decision that changes nothing has to send its response.
             self.count_work(turn, 1)
             decision(turn)
-        self._start_timer(turn)
-
-    def _start_timer(self, turn: Turn) -> None:
-        if self._waiting and not self._timer.due_ms:
-            self._deadlines.add(turn, 1, self._timer)
-
-    def _work_of(self, turn: Turn) -> int:
-        return self._work if turn.now_ms == self._work_at_ms else 0
+        if self._waiting:
+            self._portions.resume_after(turn)

@@ -52,7 +52,7 @@ class GroupTable(Shard):
         """Create a table without groups. `broker` is only needed for share groups. All shards of a
         broker have the same `decisions`."""
         super().__init__(log, deadlines)
-        self.decisions = decisions or DecisionQueue(deadlines)
+        self.decisions = decisions or DecisionQueue()
         self.image = image
         """Returns the current metadata of the cluster."""
         self.random = random

@@ -40,7 +40,7 @@ later portions of a transaction do not."""
 
 PARTITIONS_PER_REQUEST: Final = 1000
 """A leader writes all markers of a request in one turn. So it gets those of further partitions only
-when it has responded, or after `PORTION_MS` (INV-21)."""
+when it has responded, or after `PORTION_MS` (INV-21). `Portions` cannot know when that is."""
 
 PORTION_MS: Final = 500
 """How long the next portion of markers waits for the response to the previous one. A leader writes

@@ -1,0 +1,58 @@
+"""Spreads work over several turns, so that the broker serves its clients in between (INV-21).
+
+A *portion* is the work of one kind that one turn does. The owner of a `Portions` keeps the waiting
+work in the order that it needs. It does as much as `room` allows, reports that to `count`, and
+calls `resume_after` if work is left. docs/internals/portions.md lists the owners.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import msgspec
+
+from kcluster.core.turn import Timer, Turn
+
+
+class Portions:
+    def __init__(self, size: Callable[[], int], resume: Callable[[Turn], None]) -> None:
+        """`size` returns how much work a portion has, in a unit of the owner. `resume` does the
+        next portion."""
+        self._size = size
+        self._resume = resume
+        self._pause_end_ms: int | None = None
+        """None while no `PortionDue` timer is running."""
+        self._work = 0
+        self._turn_number = -1
+        """The turn that has done `_work`."""
+
+    def room(self, turn: Turn) -> int:
+        """Return how much more work this turn may do. A turn within a pause may do none."""
+        if turn.number == self._turn_number:
+            return max(self._size() - self._work, 0)
+        is_pausing = self._pause_end_ms is not None and turn.now_ms < self._pause_end_ms
+        return 0 if is_pausing else self._size()
+
+    def count(self, turn: Turn, work: int) -> None:
+        """Add to the work of this turn."""
+        if work and turn.number != self._turn_number:
+            self._turn_number = turn.number
+            self._work = 0
+        self._work += work
+
+    def resume_after(self, turn: Turn, pause_ms: int = 1) -> None:
+        """Begin a pause after this turn, unless one is running. Even a pause of 0 lets the events
+        that have arrived into the next turn."""
+        if self._pause_end_ms is None:
+            self._pause_end_ms = turn.now_ms + pause_ms
+            turn.set_timer(pause_ms, PortionDue(self))
+
+    def end_pause(self, turn: Turn) -> None:
+        self._pause_end_ms = None
+        self._resume(turn)
+
+
+class PortionDue(Timer, msgspec.Struct):
+    """The timer for the end of the pause after a portion."""
+
+    portions: Portions
