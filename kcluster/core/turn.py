@@ -153,6 +153,11 @@ Event = (
 )
 
 
+EventHandlers = dict[type[Any], Callable[[Any, "Turn"], None]]
+MessageHandlers = dict[type[Any], Callable[[Any, MessageReceived, "Turn"], None]]
+"""What a part of a state machine does with each class of event, or of message, that it handles."""
+
+
 # --- output of a core ---------------------------------------------------------------------
 
 

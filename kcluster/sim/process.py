@@ -244,7 +244,7 @@ class SimProcess:
                 self._is_waiting_for_disk = False
                 self._continue_loop()
 
-        for after_us in range(0, duration_us, broker.channel.heartbeat_ms * MS):
+        for after_us in range(0, duration_us, broker.parts.channel.heartbeat_ms * MS):
             self.scheduler.call_later(after_us, send_from_thread)
         self.scheduler.call_later(duration_us, end_wait)
 

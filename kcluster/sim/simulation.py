@@ -234,7 +234,7 @@ class Simulation:
     def _make_broker(self, arguments: StateMachineArguments) -> BrokerCore:
         core = make_broker(arguments)
         if self.options.has_small_credit:
-            core.outgoing.credit_bytes = drawing.SMALL_CREDIT_BYTES
+            core.parts.outgoing.credit_bytes = drawing.SMALL_CREDIT_BYTES
         return core
 
     def _make_controller(self, arguments: StateMachineArguments) -> ControllerCore:

@@ -136,5 +136,5 @@ class UncleanElectionsRun:
 
 def _make_slowly_copying_broker(arguments: StateMachineArguments) -> BrokerCore:
     core = make_broker(arguments)
-    core.outgoing.credit_bytes = SMALL_CREDIT_BYTES
+    core.parts.outgoing.credit_bytes = SMALL_CREDIT_BYTES
     return core

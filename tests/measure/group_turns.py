@@ -281,7 +281,7 @@ class Bench:
 
     @property
     def shard(self) -> Any:
-        return self.broker.core.groups.shard_of(GROUP)
+        return self.broker.core.context.groups.shard_of(GROUP)
 
 
 def subscriptions(bench: Bench, shape: str) -> dict[str, list[str]]:

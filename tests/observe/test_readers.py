@@ -187,7 +187,7 @@ def test_positions_have_bounds(limit: str, monkeypatch: pytest.MonkeyPatch) -> N
     stage = start()
     write(stage, 1)
     for number, name in enumerate("abc", 10):
-        stage[1].core.connections.get_or_create(number).client_id = name
+        stage[1].core.context.connections.get_or_create(number).client_id = name
         stage[1].asks(fetch(0), 12, connection=number)
         stage[1].hangs_up(number)
     assert [reader.name for reader in readers(stage)] == ["b", "c"]

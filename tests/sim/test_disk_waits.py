@@ -128,7 +128,7 @@ def test_a_slow_broker_serves_although_its_link_to_the_controller_is_slow_too() 
 
 def test_the_followers_of_a_slow_leader_keep_up_with_more_than_their_credit() -> None:
     orders = Orders()
-    orders.cluster.processes[1].broker.outgoing.credit_bytes = 1_000
+    orders.cluster.processes[1].broker.parts.outgoing.credit_bytes = 1_000
     orders.cluster.set_write_delay(1, 1_000 * MS)
     orders.write_steadily()
     orders.cluster.run(30_000)

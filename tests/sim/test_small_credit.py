@@ -20,7 +20,7 @@ def test_followers_use_up_a_small_credit_and_the_cluster_converges() -> None:
     def note_waiting_followers(process: SimProcess, events: list[Event]) -> None:
         if process.id == COORDINATOR:
             return
-        for peer in process.broker.outgoing.peers.values():
+        for peer in process.broker.parts.outgoing.peers.values():
             if peer.queue and peer.unacknowledged_bytes >= SMALL_CREDIT_BYTES:
                 waiting_followers.add(peer.broker_id)
 

@@ -144,12 +144,14 @@ def test_a_reply_that_waits_for_an_earlier_one_may_have_older_metadata() -> None
     response = m.MetadataResponse(
         topics=[m.MetadataResponseTopic("orders", partitions=[partition])]
     )
-    connection = core.connections.get_or_create(ASKED[0])
+    connection = core.context.connections.get_or_create(ASKED[0])
     for correlation_id, parts in ((ASKED[1] - 1, None), (ASKED[1], [b"answer"])):
         header = RequestHeader(m.MetadataRequest.KEY, 12, correlation_id, "client")
-        connection.calls.append(Call(core.connections, connection, header, memoryview(b""), parts))
+        connection.calls.append(
+            Call(core.context.connections, connection, header, memoryview(b""), parts)
+        )
     checks.check_broker(other, core, [])
-    core.peers._dead[leader.id] = leader.incarnation
+    core.context.peers._dead[leader.id] = leader.incarnation
     checks.check_broker(other, core, [died(leader.id, leader.incarnation)])
     checks.check_response(other.id, m.MetadataRequest(), response, ASKED)
     with pytest.raises(InvariantViolated, match="known to have exited"):
@@ -252,7 +254,7 @@ def test_records_are_committed_in_the_turn_in_which_their_leader_fails() -> None
     def settle_and_fail(turn: Any) -> None:
         settle(turn)
         if replica.log.high_watermark and not replica.offline:
-            leader.core.roles.take_offline(replica, turn, "errno 5")
+            leader.core.parts.roles.take_offline(replica, turn, "errno 5")
 
     leader.core.after_writes = settle_and_fail
     client.run_task(SimProducer(client, ORDERS, limit=1).produce_loop())

@@ -1,8 +1,9 @@
 """A broker serves Kafka clients, replicates partitions, and coordinates groups and transactions.
 
-Begin with `broker.py`: `BrokerCore` builds the parts, and passes events on to them. A file uses
-only files of lower layers (see the contract "inside a broker" in `pyproject.toml`).
+Begin with `broker.py`: `BrokerCore` passes events on to the parts that `wiring.py` builds. A file
+uses only files of lower layers (see the contract "inside a broker" in `pyproject.toml`).
 
+    membership                           the registration, and which processes have died
     admission, requests                  requests of clients: served now or later, and decoded
     metadata_updates                     metadata from the controller, for all parts
     periodic_tasks, compactions, shutdown

@@ -18,16 +18,31 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Callable
+from random import Random
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
+from kcluster.core.access_events import AccessFailureReporter
 from kcluster.core.broker import requests
 from kcluster.core.broker.connection import OTHER_BROKER, Connection
-from kcluster.core.turn import ON_THE_BUS, MessageReceived, Timer, Turn
+from kcluster.core.turn import (
+    ON_THE_BUS,
+    ConnectionClosed,
+    ConnectionFailed,
+    ConnectionRefused,
+    EventHandlers,
+    MessageHandlers,
+    MessageReceived,
+    Request,
+    Timer,
+    Turn,
+)
 from kcluster.wire.bus import servers as bus
+from kcluster.wire.bus.faults import ClientFault, SetFaults
+from kcluster.wire.bus.request_fault import RequestFault
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
@@ -52,8 +67,9 @@ class LargeRequestDue(Timer, msgspec.Struct):
 
 
 class RequestAdmission:
-    def __init__(self, broker: BrokerContext, stopwatch: Stopwatch) -> None:
+    def __init__(self, broker: BrokerContext, stopwatch: Stopwatch, random: Random) -> None:
         self._broker = broker
+        self._random = random
         self.stopwatch = stopwatch
         self._early: dict[Connection, None] = {}
         """Connections whose requests arrived before this broker was ready, the oldest first."""
@@ -69,6 +85,28 @@ class RequestAdmission:
         """A `LargeRequestDue` timer is running."""
         self._numbers: dict[int, int] = {}
         """The highest number of a request from each other broker, by broker id."""
+
+    @property
+    def events(self) -> EventHandlers:
+        connections = self._broker.connections
+        failures = AccessFailureReporter()
+        return {
+            Request: lambda event, turn: self.serve_or_hold(
+                connections.get_or_create(event.connection, event.origin), event.frame, turn
+            ),
+            LargeRequestDue: self.on_large_request_due,
+            ConnectionClosed: self._on_connection_closed,
+            ConnectionRefused: lambda event, turn: connections.log_close(
+                event.address, event.cause, turn
+            ),
+            ConnectionFailed: lambda event, turn: failures.report_failed_authentication(
+                "", event.address, "", event.cause, turn
+            ),
+        }
+
+    @property
+    def messages(self) -> MessageHandlers:
+        return {bus.KafkaRequest: self.on_bus_request, SetFaults: self._set_faults}
 
     def on_bus_request(
         self, message: bus.KafkaRequest, received: MessageReceived, turn: Turn
@@ -162,6 +200,46 @@ class RequestAdmission:
         self._early.pop(connection, None)
         self._large.pop(connection, None)
         self._postponed.pop(connection, None)
+
+    def _on_connection_closed(self, event: ConnectionClosed, turn: Turn) -> None:
+        broker = self._broker
+        connection = broker.connections.on_disconnect(event.connection, turn.now_ms)
+        if connection is None:
+            broker.connections.log_close(event.address, event.cause, turn)
+        else:
+            cause = connection.close_cause or event.cause
+            broker.connections.log_close(event.address, cause, turn, connection.client_id)
+            self.on_disconnect(connection)
+            broker.read_positions.on_disconnect(connection, turn.now_ms)
+        if broker.used_shares is not None:
+            broker.used_shares.on_disconnect(event.connection, turn)
+
+    def _set_faults(self, message: SetFaults, received: MessageReceived, turn: Turn) -> None:
+        broker = self._broker
+        faults = {
+            number: fault
+            for number, fault in message.faults.items()
+            if isinstance(fault, RequestFault)
+        }
+        broker.connections.has_client_fault = ClientFault in map(type, message.faults.values())
+        request_faults = broker.request_faults
+        if request_faults is None and faults:
+            from kcluster.core.broker.request_faults import (  # noqa: PLC0415 - rarely needed
+                RequestFaults,
+            )
+
+            request_faults = RequestFaults(
+                _state=broker.state,
+                _peers=broker.peers,
+                _deadlines=broker.deadlines,
+                _random=self._random,
+                _first_batches=broker.refused_first_batches,
+                _sessions=broker.fetch_sessions,
+                _postpone=self.postpone,
+            )
+        broker.request_faults = request_faults if faults else None
+        if request_faults is not None:
+            request_faults.set_faults(faults, turn)
 
     def _serve_held_requests(self, connection: Connection, turn: Turn) -> None:
         held_requests = connection.held

@@ -8,6 +8,10 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from kcluster.basics.partitions import SHARE_STATE_TOPIC
+from kcluster.wire.bus import monitoring
+from kcluster.wire.bus import servers as bus
+
 if TYPE_CHECKING:
     from kcluster.core.broker.authorization.authorizer import RequestAuthorizer
     from kcluster.core.broker.connection import Connection
@@ -37,7 +41,8 @@ if TYPE_CHECKING:
     from kcluster.core.broker.transactions import TransactionCoordinator
     from kcluster.core.coordinators.groups.consumer.patterns import MaySeeTopic
     from kcluster.core.purgatory import Deadlines
-    from kcluster.core.turn import Turn
+    from kcluster.core.replication.replica import Replica
+    from kcluster.core.turn import MessageHandlers, MessageReceived, Turn
 
 
 class BrokerContext(msgspec.Struct, eq=False, dict=True, kw_only=True):
@@ -68,6 +73,41 @@ class BrokerContext(msgspec.Struct, eq=False, dict=True, kw_only=True):
     """The injected faults that make requests fail; None while there are none."""
     used_shares: SharePartitions | None = None
     """None until this broker has something to do for a share group: see `shares`."""
+
+    @property
+    def messages(self) -> MessageHandlers:
+        """The messages that continue the work of the handlers."""
+        return {
+            bus.ProducerIdBlock: lambda m, r, turn: self.producer_ids.on_block_response(m, turn),
+            bus.Forwarded: lambda m, r, turn: self.forwards.on_response(
+                m, memoryview(r.payload[0]) if r.payload else None, turn
+            ),
+            bus.KafkaResponse: self.bus_requests.on_response,
+            bus.ShareResponse: self.bus_requests.on_response,
+            bus.ShareRequest: self._on_share_state_request,
+            monitoring.DescribeShares: self._describe_shares,
+        }
+
+    def _on_share_state_request(
+        self, message: bus.ShareRequest, received: MessageReceived, turn: Turn
+    ) -> None:
+        if received.payload and received.source in self.state.image.brokers:
+            self.shares.states.on_share_request(message, received, turn)
+
+    def _describe_shares(
+        self, message: monitoring.DescribeShares, received: MessageReceived, turn: Turn
+    ) -> None:
+        shares = self.used_shares
+        described = [] if shares is None else shares.describe(message.group, turn)
+        turn.send(received.source, monitoring.Shares(message.request, described))
+
+    def on_role_change(self, replica: Replica, turn: Turn) -> None:
+        """Handle a change of a replica's role. Load or unload its coordinator shard if it belongs
+        to an internal topic, and close the share-partitions of its previous leadership."""
+        self.groups.on_role_change(replica, turn)
+        self.transactions.on_role_change(replica, turn)
+        if self.used_shares is not None or replica.tp.topic == SHARE_STATE_TOPIC:
+            self.shares.on_role_change(replica, turn)
 
     def visible_topic_filter(self, connection: Connection) -> MaySeeTopic:
         """Return a function that tells whether ACLs let the client describe a topic, or None if it

@@ -21,7 +21,7 @@ import msgspec
 
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core import traces
-from kcluster.core.turn import Event, MessageReceived, Timer, Turn
+from kcluster.core.turn import Event, EventHandlers, MessageReceived, Timer, Turn
 from kcluster.errors import error_name
 from kcluster.wire.bus.servers import (
     AlterPartition,
@@ -114,6 +114,13 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
         if not self._is_registering:
             self._is_registering = True
             turn.set_timer(REGISTER_RETRY_MS, RegisterDue())
+
+    @property
+    def events(self) -> EventHandlers:
+        return {
+            RegisterDue: lambda _, turn: self.on_register_due(turn),
+            HeartbeatDue: lambda _, turn: self.on_heartbeat_due(turn),
+        }
 
     def on_register_due(self, turn: Turn) -> None:
         self._is_registering = False

@@ -6,7 +6,7 @@ Each task has a timer, which starts the next one.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -16,10 +16,11 @@ from kcluster.config import LONG_MAX, Settings
 from kcluster.core.broker.compactions import CompactionDue, Compactions
 from kcluster.core.broker.log_portions import portion_size
 from kcluster.core.log.retention import FileDeletionDue
-from kcluster.core.turn import MessageReceived, Timer, Turn
+from kcluster.core.turn import EventHandlers, MessageHandlers, MessageReceived, Timer, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.wire.bus.clock_moves import ClockMoved, MoveClock
 from kcluster.wire.bus.log_cleanup import CleanUp
+from kcluster.wire.bus.servers import CompactionEnded
 from kcluster.wire.bus.snapshot_messages import Seal, Sealed
 
 if TYPE_CHECKING:
@@ -102,13 +103,19 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True, kw_only=True):
     _due: ClockJumpDue | None = None
 
     def __post_init__(self) -> None:
-        self.events: dict[type[Any], Callable[[Any, Turn], None]] = {
+        self.events: EventHandlers = {
             TaskDue: lambda event, turn: event.task(event, turn),
             RetentionDue: self._on_retention_due,
             FlushDue: self._on_flush_due,
             FileDeletionDue: lambda event, turn: event.delete_paths(turn),
             ClockJumpDue: self._continue_clock_jump,
             CompactionDue: self.compactions.on_check_due,
+        }
+        self.messages: MessageHandlers = {
+            CompactionEnded: self.compactions.on_compactor_exit,
+            Seal: self.roll_for_snapshot,
+            MoveClock: self.on_clock_moved,
+            CleanUp: self.on_log_cleanup_request,
         }
 
     def start_timers(self, turn: Turn) -> None:

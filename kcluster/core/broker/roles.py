@@ -30,12 +30,13 @@ from kcluster.core.portions import Portions
 from kcluster.core.replication.follower_progress import NEVER
 from kcluster.core.replication.leader import LeaderState
 from kcluster.core.replication.replica import Replica
-from kcluster.core.turn import MessageReceived, Turn
+from kcluster.core.turn import MessageHandlers, MessageReceived, Turn
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 
 if TYPE_CHECKING:
     from kcluster.core.broker.controller_channel import ControllerChannel
+    from kcluster.core.broker.log_portions import LogPortions
     from kcluster.core.broker.peer_liveness import PeerProcesses
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.replicas import LocalReplicas
@@ -71,6 +72,7 @@ class EarlyFollowerRequest(msgspec.Struct, frozen=True):
 class ReplicaRoles(msgspec.Struct, eq=False, dict=True, kw_only=True):
     _state: BrokerState
     _pending_work: PendingWork
+    _log_portions: LogPortions
     _peers: PeerProcesses
     _replica_set: LocalReplicas
     _outgoing: OutgoingStreams
@@ -90,6 +92,15 @@ class ReplicaRoles(msgspec.Struct, eq=False, dict=True, kw_only=True):
 
     def __post_init__(self) -> None:
         self._portions = Portions(lambda: PARTITIONS_PER_TURN, self._apply_next_portion)
+
+    @property
+    def messages(self) -> MessageHandlers:
+        return {
+            bus.Open: self.open_follower_streams,
+            bus.Ack: self._on_follower_ack,
+            bus.Diverge: self._on_diverge,
+            bus.PartitionAltered: self._on_isr_change_reply,
+        }
 
     # --- metadata -------------------------------------------------------------------------
 
@@ -267,6 +278,18 @@ class ReplicaRoles(msgspec.Struct, eq=False, dict=True, kw_only=True):
             if all(turn.now_ms >= open.until_ms for open in opens.values()):
                 del self._early[key]
 
+    def _on_follower_ack(self, message: bus.Ack, received: MessageReceived, turn: Turn) -> None:
+        moved = self._outgoing.on_ack(received.source, received.source_epoch, message.entries, turn)
+        for replica in moved:
+            self._pending_work.mark_dirty(replica)
+
+    def _on_diverge(self, message: bus.Diverge, received: MessageReceived, turn: Turn) -> None:
+        for entry in message.entries:
+            replica = self._incoming.stop_repeating_open(received.source, entry.stream)
+            if replica is not None:
+                truncate = partial(self._incoming.on_diverge, received.source, [entry])
+                self._log_portions.add(replica, truncate, turn)
+
     def on_leader_lacks_records(
         self, replica: Replica, turn: Turn, entry: bus.DivergeEntry
     ) -> None:
@@ -346,6 +369,12 @@ class ReplicaRoles(msgspec.Struct, eq=False, dict=True, kw_only=True):
         }
         if not self._state.is_frozen:
             self._channel.send_isr_changes(turn, list(self.proposing))
+
+    def _on_isr_change_reply(
+        self, message: bus.PartitionAltered, _: MessageReceived, turn: Turn
+    ) -> None:
+        for replica in self._channel.on_isr_change_reply(message, turn):
+            self._pending_work.mark_dirty(replica)
 
     # --- offline --------------------------------------------------------------------------
 

@@ -24,7 +24,16 @@ import msgspec
 
 from kcluster.core import traces
 from kcluster.core.log.checkpoints import CLEAN_SHUTDOWN, format_shutdown_marker
-from kcluster.core.turn import Replace, Sync, SyncCompleted, Timer, Turn
+from kcluster.core.turn import (
+    EventHandlers,
+    MessageHandlers,
+    Replace,
+    Sync,
+    SyncCompleted,
+    Timer,
+    Turn,
+)
+from kcluster.wire.bus.servers import Stop
 
 if TYPE_CHECKING:
     from kcluster.core.broker.checkpoints import Checkpoints
@@ -59,6 +68,14 @@ class Shutdown(msgspec.Struct, eq=False):
     stage: ShutdownStage = ShutdownStage.SERVING
     _syncs: set[tuple[str, int]] = set()
     _is_clean: bool = True
+
+    @property
+    def events(self) -> EventHandlers:
+        return {ShutdownOverdue: self.on_overdue}
+
+    @property
+    def messages(self) -> MessageHandlers:
+        return {Stop: lambda stop, _, turn: self.begin(turn, controlled=stop.controlled)}
 
     @property
     def is_complete(self) -> bool:

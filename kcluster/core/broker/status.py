@@ -18,19 +18,14 @@ from kcluster.core.metadata import records
 from kcluster.core.replication.follower_progress import NEVER, FollowerProgress
 from kcluster.core.replication.replica import Replica
 from kcluster.core.state_watchers import Watchers, WatchersDue
-from kcluster.core.turn import MessageReceived, Turn
+from kcluster.core.turn import EventHandlers, MessageHandlers, MessageReceived, Turn
 from kcluster.wire.bus import monitoring
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.connections import ClientConnections
-    from kcluster.core.broker.read_positions import ReadPositions
+    from kcluster.core.broker.context import BrokerContext
     from kcluster.core.broker.replicas import LocalReplicas
-    from kcluster.core.broker.skipped_records import SkippedRecords
     from kcluster.core.broker.state import BrokerState
-    from kcluster.core.broker.traffic import TrafficCounts
     from kcluster.core.broker.transaction_status import TransactionReporter
-    from kcluster.core.broker.transactions import TransactionCoordinator
-    from kcluster.core.purgatory import Deadlines
     from kcluster.core.replication.follower import IncomingStreams
     from kcluster.core.replication.push_sessions import OutgoingStreams
     from kcluster.core.replication.throttle import Throttles
@@ -53,16 +48,11 @@ watchers."""
 
 class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
     _state: BrokerState
+    _context: BrokerContext
     _replica_set: LocalReplicas
-    _connections: ClientConnections
-    _traffic: TrafficCounts
     _outgoing: OutgoingStreams
     _incoming: IncomingStreams
-    _transactions: TransactionCoordinator
     _transaction_reporter: TransactionReporter
-    _read_positions: ReadPositions
-    _skipped_records: SkippedRecords
-    _deadlines: Deadlines
     meter: Callable[[], tuple[list[monitoring.RequestTimes], int]] = lambda: ([], 0)
     """Returns the request times and the number of open connections. The process sets this,
     because a state machine cannot measure them."""
@@ -75,6 +65,23 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
     _sent_counters: monitoring.BrokerCounters | None = None
     _sent_transactions: list[monitoring.CoordinatedTransaction] = []
     _sent_transaction_report: monitoring.TransactionReport | None = None
+
+    @property
+    def events(self) -> EventHandlers:
+        return {WatchersDue: self.update_watchers}
+
+    @property
+    def messages(self) -> MessageHandlers:
+        return {
+            monitoring.DescribeReplicas: self.describe_replicas,
+            monitoring.DescribeConnections: self.describe_connections,
+            monitoring.DescribeRequests: self.describe_requests,
+            monitoring.ReadRequestLog: self.read_request_log,
+            monitoring.DescribeReaders: self.describe_readers,
+            monitoring.DescribeLags: self.describe_lags,
+            monitoring.DescribeImage: self.describe_image,
+            monitoring.Watch: self.add_watcher,
+        }
 
     def describe_replicas(
         self, message: monitoring.DescribeReplicas, received: MessageReceived, turn: Turn
@@ -91,16 +98,16 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
     def describe_connections(
         self, message: monitoring.DescribeConnections, received: MessageReceived, turn: Turn
     ) -> None:
-        connections = self._connections.by_number.values()
+        connections = self._context.connections.by_number.values()
         over_tcp = [connection for connection in connections if connection.is_tcp]
         described = list(map(client_usage.describe_connection, over_tcp[-CONNECTIONS_MAX:]))
-        closed = list(self._connections.closed)
+        closed = list(self._context.connections.closed)
         turn.send(received.source, monitoring.Connections(message.request, described, closed))
 
     def describe_requests(
         self, message: monitoring.DescribeRequests, received: MessageReceived, turn: Turn
     ) -> None:
-        requests = self._connections.outcomes.describe()
+        requests = self._context.connections.outcomes.describe()
         turn.send(received.source, monitoring.Requests(message.request, requests))
 
     def read_request_log(
@@ -108,27 +115,29 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
     ) -> None:
         from kcluster.core.broker.request_log import RequestLog  # noqa: PLC0415 - rarely needed
 
-        log = self._connections.request_log or RequestLog(self._state, turn.now_ms)
-        self._connections.request_log = log
+        log = self._context.connections.request_log or RequestLog(self._state, turn.now_ms)
+        self._context.connections.request_log = log
         turn.send(received.source, log.read(message, turn))
 
     def describe_readers(
         self, message: monitoring.DescribeReaders, received: MessageReceived, turn: Turn
     ) -> None:
-        connections = self._connections.by_number.values()
-        readers = self._read_positions.describe(message.request, connections, turn.now_ms)
-        fetches = [fetch for fetch in self._deadlines.waiters() if isinstance(fetch, DelayedFetch)]
+        connections = self._context.connections.by_number.values()
+        readers = self._context.read_positions.describe(message.request, connections, turn.now_ms)
+        fetches = [
+            fetch for fetch in self._context.deadlines.waiters() if isinstance(fetch, DelayedFetch)
+        ]
         readers = msgspec.structs.replace(
             readers,
             waiting_fetches=[fetch.describe() for fetch in fetches[:CONNECTIONS_MAX]],
-            skipped=list(self._skipped_records.ranges),
+            skipped=list(self._context.skipped_records.ranges),
         )
         turn.send(received.source, readers)
 
     def describe_lags(
         self, message: monitoring.DescribeLags, received: MessageReceived, turn: Turn
     ) -> None:
-        turn.send(received.source, self._read_positions.describe_lags(message))
+        turn.send(received.source, self._context.read_positions.describe_lags(message))
 
     def describe_image(
         self, message: monitoring.DescribeImage, received: MessageReceived, turn: Turn
@@ -239,19 +248,19 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
         ahead_ms = turn.clock.ahead_ms  # readers compute ages with the real time
         transactions = [
             monitoring.CoordinatedTransaction(id, txn.producer.id, txn.started_ms - ahead_ms)
-            for shard in self._transactions.shards.values()
+            for shard in self._context.transactions.shards.values()
             for id, entry in shard.open.items()
             if turn.wall_ms - (txn := entry.transaction).started_ms > OPEN_MS
         ]
         return sorted(transactions, key=lambda described: described.started_ms)[:TRANSACTIONS_MAX]
 
     def _collect_counters(self, now_ms: int) -> monitoring.BrokerCounters:
-        self._traffic.retain_topics(self._state.image.topics)
-        clients = self._connections
+        self._context.traffic.retain_topics(self._state.image.topics)
+        clients = self._context.connections
         requests, connections = self.meter()
-        topics = {name: copy(traffic) for name, traffic in self._traffic.by_topic.items()}
+        topics = {name: copy(traffic) for name, traffic in self._context.traffic.by_topic.items()}
         return monitoring.BrokerCounters(
-            traffic=self._traffic.total(),
+            traffic=self._context.traffic.total(),
             topics=topics,
             requests=requests,
             connections=connections,

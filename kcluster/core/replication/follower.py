@@ -29,7 +29,7 @@ import msgspec
 
 from kcluster.core.log.producers import ProducerStates
 from kcluster.core.replication.follower_state import FollowerPhase
-from kcluster.core.turn import Buffer, Timer, Turn
+from kcluster.core.turn import Buffer, EventHandlers, MessageHandlers, Timer, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.wire.bus.servers import (
     ABANDONED,
@@ -38,7 +38,9 @@ from kcluster.wire.bus.servers import (
     DivergeEntry,
     Open,
     OpenStreamEntry,
+    Push,
     PushEntry,
+    Refuse,
     RefusedStream,
 )
 
@@ -145,6 +147,17 @@ class IncomingStreams:
                 self._reopen(replica, turn, OPEN_RETRY_MS)
 
     # --- messages from leaders ------------------------------------------------------------
+
+    @property
+    def events(self) -> EventHandlers:
+        return {StreamRetryDue: lambda _, turn: self.retry_opens(turn)}
+
+    @property
+    def messages(self) -> MessageHandlers:
+        return {
+            Push: lambda m, r, turn: self.on_push(r.source, m.entries, r.payload, turn),
+            Refuse: lambda m, r, turn: self.on_refuse(r.source, m.entries, turn),
+        }
 
     def on_push(
         self, source: int, entries: Sequence[PushEntry], payload: Sequence[Buffer], turn: Turn

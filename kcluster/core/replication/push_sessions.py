@@ -34,7 +34,7 @@ from kcluster.basics.limits import LIMITS
 from kcluster.core.replication.leader import JOINED_BYTES, LeaderState
 from kcluster.core.replication.push_stream import FollowerBroker, PushStream
 from kcluster.core.replication.throttle import Throttles
-from kcluster.core.turn import Buffer, Timer, Turn
+from kcluster.core.turn import Buffer, EventHandlers, Timer, Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.wire.bus.servers import (
     ABANDONED,
@@ -279,6 +279,13 @@ class OutgoingStreams:
                 if is_urgent and not self._is_armed:
                     self._is_armed = True
                     turn.set_timer(URGENT_MS, WatermarksDue())
+
+    @property
+    def events(self) -> EventHandlers:
+        return {
+            WatermarksDue: lambda _, turn: self.on_watermarks_due(),
+            ThrottleDue: lambda _, turn: self.on_throttle_due(),
+        }
 
     def on_watermarks_due(self) -> None:
         self._is_armed = False

@@ -72,16 +72,16 @@ def run(arguments: ServerArguments) -> int:
         stopwatch=time.perf_counter_ns,
         follows_silent_end=arguments.follows_silent_end,
     )
-    core.on_registered = server.acceptor.reopen
+    core.parts.membership.on_registered = server.acceptor.reopen
     # CPU time, because elapsed time would include other programs on a busy machine.
-    core.admission.stopwatch = time.thread_time_ns
+    core.parts.admission.stopwatch = time.thread_time_ns
     core.state.security = arguments.security
     if arguments.security.mechanisms:
         from kcluster.processes.servers.authentication import require_authentication  # noqa: PLC0415 - rarely needed
 
         require_authentication(core, runtime, Path(arguments.security_dir))
-    core.status.meter = lambda: (server.meter.latency_histograms(), len(server.connections))
-    core.status.shortages = lambda: find_shortages(server, world.volume())
+    core.parts.status.meter = lambda: (server.meter.latency_histograms(), len(server.connections))
+    core.parts.status.shortages = lambda: find_shortages(server, world.volume())
     if absent := ", ".join(server.absent):
         runtime.write_log(f"does not listen on {absent}: not an address of this machine")
     runtime.write_log(f"broker {arguments.id} starts after a {restart} end, on port {server.port}")
@@ -104,7 +104,7 @@ def run(arguments: ServerArguments) -> int:
             core.start(turn)
 
     session_ms = settings.int("broker.session.timeout.ms")
-    heartbeats = HeartbeatThread(runtime.bus, core.channel.heartbeat_ms)
+    heartbeats = HeartbeatThread(runtime.bus, core.parts.channel.heartbeat_ms)
     heartbeats.start()
     return runtime.run(
         core,

@@ -91,7 +91,7 @@ class FinalChecks:
                 try:
                     read_all_records(replica.log)
                 except CorruptLogError as error:
-                    core.pending_work.fail_corrupt_log(replica, error)
+                    core.context.pending_work.fail_corrupt_log(replica, error)
                     has_found = True
         return has_found
 

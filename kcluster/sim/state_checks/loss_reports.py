@@ -72,7 +72,7 @@ class LossReportChecker:
         require(len(logs) == 1, "INV-3", "in-sync replicas are equal", f"{self._logs}")
         [log] = logs
         for claim in self.kept:
-            status = self._cluster.processes[claim.broker].broker.replica_set.notices
+            status = self._cluster.processes[claim.broker].broker.parts.replica_set.notices
             is_withdrawn = allows_unclean and claim.warning not in status
             require(
                 claim.records <= log or is_withdrawn,

@@ -224,7 +224,7 @@ class ShareGroupObserver:
         leader for a partition of the share state topic."""
         core = process.broker
         return any(
-            core.peers.current_leader(SHARE_STATE_TOPIC, index)[0] == NO_LEADER
+            core.context.peers.current_leader(SHARE_STATE_TOPIC, index)[0] == NO_LEADER
             for index in range(STATE_PARTITIONS)
         )
 

@@ -106,9 +106,9 @@ class TurnChecks:
     def check_broker(self, process: SimProcess, core: BrokerCore, events: list[Event]) -> None:
         self._check_turn_duration(process, core, events)
         self._dead_before = known_dead_incarnations(self._dead.get(process.id, {}), events)
-        self._dead[process.id] = dict(core.peers._dead)
+        self._dead[process.id] = dict(core.context.peers._dead)
         self._made_before = self._made.get(process.id, set())
-        self._made[process.id] = _queued_responses(core.connections)
+        self._made[process.id] = _queued_responses(core.context.connections)
         has_image = has_delta = False
         for event in events:
             if isinstance(event, MessageReceived):
@@ -141,7 +141,7 @@ class TurnChecks:
 
     def _check_synced_bytes(self, process: SimProcess, core: BrokerCore, path: str) -> None:
         """Check that the bytes which a log counts as durable are durable on the disk."""
-        replica = core.replica_set.replica_of_path(path)
+        replica = core.parts.replica_set.replica_of_path(path)
         file = process.disk.files.get(path)
         if replica is None or replica.offline or replica.log.failure or file is None:
             return

@@ -25,7 +25,7 @@ def stage() -> Stage:
     """Every large request takes 10 ms here."""
     stage = Stage(1)
     stage.create([1])
-    stage[1].core.admission.stopwatch = itertools.count(0, TOOK_MS * 1_000_000).__next__
+    stage[1].core.parts.admission.stopwatch = itertools.count(0, TOOK_MS * 1_000_000).__next__
     return stage
 
 
@@ -73,7 +73,7 @@ def test_a_large_request_waits_after_a_stall_until_the_broker_is_unfenced(stage:
 
 
 def test_a_fast_large_request_causes_no_pause(stage: Stage) -> None:
-    stage[1].core.admission.stopwatch = itertools.count(0, admission.HARMLESS_NS).__next__
+    stage[1].core.parts.admission.stopwatch = itertools.count(0, admission.HARMLESS_NS).__next__
     for connection in (1, 2, 3):
         stage[1].asks(large(), 12, connection)
     stage.wait(0)

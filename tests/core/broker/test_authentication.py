@@ -69,7 +69,7 @@ def stage_of(*mechanisms: str, secret: str = "secret", **settings: str) -> Guard
 
 
 def user_of(member: Member, connection: int = 1) -> str:
-    return member.core.connections.by_number[connection].user
+    return member.core.context.connections.by_number[connection].user
 
 
 def begin(member: Member, mechanism: str = SHA_256, version: int = 1, connection: int = 1) -> Any:
@@ -341,7 +341,7 @@ def test_repeated_requests_end_with_the_session_too() -> None:
     authenticate(member)
     for _ in range(3):
         member.asks(produce(b"value"), 9)
-    assert member.core.connections.by_number[1].produce_templates, "the short way is open"
+    assert member.core.context.connections.by_number[1].produce_templates, "the short way is open"
     stage.wait(5001)
     member.asks(produce(b"value"), 9)
     assert (member.closed, len(member.records())) == ([1], 3)
@@ -457,7 +457,7 @@ def test_no_order_of_requests_serves_a_stranger_or_ends_the_broker(
                 member.run(Request(1, memoryview(bytearray(step))))
             case request, version:
                 member.asks(request, version)
-        connection = member.core.connections.by_number.get(1)
+        connection = member.core.context.connections.by_number.get(1)
         if connection is None or connection.user == ANONYMOUS:
             assert member.records() == []
 

@@ -82,7 +82,7 @@ def test_a_request_that_waits_does_not_keep_its_frame(stage: Stage) -> None:
     frame = Frame(b"".join(request_frame(request, 12, 7, "test"))[4:] + bytes(100_000))
     frame_reference = weakref.ref(frame)
     stage[1].run(Request(1, memoryview(frame)))
-    assert len(stage[1].core.connections.get_or_create(1).calls) == 1
+    assert len(stage[1].core.context.connections.get_or_create(1).calls) == 1
     del frame
     assert frame_reference() is None
     [waiter] = stage[1].core.replicas[next(iter(stage[1].core.replicas))].leader.fetches
@@ -95,7 +95,7 @@ def test_a_control_connection_that_was_answered_leaves_nothing_behind(stage: Sta
     for connection in range(FIRST_CONTROL_ID, FIRST_CONTROL_ID - 99, -1):
         member.run(MessageReceived(connection, 0, bus.KafkaRequest(), [frame]))
     assert len(member.heard(bus.KafkaResponse)) == 99
-    assert min(member.core.connections.by_number) > 0
+    assert min(member.core.context.connections.by_number) > 0
     # The state of a TCP connection is removed when it ends.
     member.asks(fetch(0), 12)
     assert fetched(member.answer()).error_code == 0

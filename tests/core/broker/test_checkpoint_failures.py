@@ -109,7 +109,7 @@ def test_a_log_goes_offline_when_a_required_write_relies_on_a_failed_periodic_on
     stage.create([1])
     stage[1].asks(produce(b"a"), 9)
     stage[1].disk.fail_next[MANIFEST] = errno.ENOSPC
-    stage[1].core.replica_set.write_due_manifests(stage[1].turn)
+    stage[1].core.parts.replica_set.write_due_manifests(stage[1].turn)
     stage[1].log.manifest.write(stage[1].turn)
     stage[1].run()
     assert stage[1].replica.offline
@@ -129,7 +129,7 @@ def test_no_record_of_a_damaged_log_counts_as_committed() -> None:
     file = stage[1].disk.files[path].data
     file[len(file) // 3 + 12] ^= 1
     stage.restart(1)
-    assert stage[1].core.replica_set.notices
+    assert stage[1].core.parts.replica_set.notices
     assert stage[1].log.high_watermark == 0
     stage.deliver()
     stage.wait(1000)
@@ -155,7 +155,7 @@ def test_a_bad_checkpoint_is_told_unless_a_power_failure_explains_it(
     stage.wait(POINTS_MS)
     stage[1].disk.files[path].data[:] = content
     stage.restart(1, restart)
-    named = [notice.text.split()[0] for notice in stage[1].core.replica_set.notices]
+    named = [notice.text.split()[0] for notice in stage[1].core.parts.replica_set.notices]
     assert named == ([path] if is_told else [])
 
 
@@ -173,7 +173,7 @@ def test_an_emptied_topic_id_is_told_unless_a_power_failure_came_before_its_sync
     stage[1].disk.files[files.RECOVERY_POINTS].data[:] = files.format_offsets({TP: recovery_point})
     stage[1].disk.files[f"{TP}/partition.metadata"].data.clear()
     stage.restart(1, restart)
-    assert bool(stage[1].core.replica_set.notices) == is_told
+    assert bool(stage[1].core.parts.replica_set.notices) == is_told
 
 
 def test_log_starts_survive_a_power_failure() -> None:

@@ -73,7 +73,7 @@ def test_a_periodic_write_between_two_truncations_does_not_undo_the_second() -> 
     first, second = broker.core.replicas.values()
     first.log.truncate_to(broker.turn, 0)
     # The first log still has its high watermark, so this write differs from the one before.
-    broker.core.checkpoints.write_high_watermarks(broker.turn, [first, second])
+    broker.core.parts.checkpoints.write_high_watermarks(broker.turn, [first, second])
     second.log.truncate_to(broker.turn, 0)
     broker.run()
     broker.disk.lose_power()

@@ -31,7 +31,7 @@ def leader() -> Member:
 
 
 def described(leader: Member) -> ClientConnection:
-    return client_usage.describe_connection(leader.core.connections.by_number[1])
+    return client_usage.describe_connection(leader.core.context.connections.by_number[1])
 
 
 def test_settings_and_topics_are_noted_also_of_requests_that_fail(leader: Member) -> None:
@@ -61,7 +61,7 @@ def test_topics_that_do_not_exist_and_those_beyond_the_bound_are_not_noted(leade
     request.topic_data[0].name = "unknown"
     leader.asks(request, 9)
     assert (described(leader).acks, described(leader).writes_to) == (1, [])
-    written_topics = leader.core.connections.by_number[1].writes_to
+    written_topics = leader.core.context.connections.by_number[1].writes_to
     written_topics |= dict.fromkeys(map(str, range(client_usage.TOPICS_MAX)))
     leader.asks(produce(b"a"), 9)
     assert "orders" not in described(leader).writes_to
@@ -85,7 +85,7 @@ def test_only_a_client_that_closes_after_one_record_is_single_use(
     if story == "idle":
         leader.stage.wait(client_usage.SINGLE_USE_MS)
     leader.hangs_up()
-    [closed] = leader.core.connections.closed
+    [closed] = leader.core.context.connections.closed
     assert closed.is_single_use == (story == "one")
 
 
@@ -93,7 +93,7 @@ def test_only_the_last_closed_connections_are_remembered(leader: Member) -> None
     for number in range(1, CLOSED_MAX + 2):
         leader.asks(produce(b"a"), 9, connection=number)
         leader.hangs_up(number)
-    assert [connection.number for connection in leader.core.connections.closed] == list(
+    assert [connection.number for connection in leader.core.context.connections.closed] == list(
         range(2, CLOSED_MAX + 2)
     )
 

@@ -201,7 +201,7 @@ def test_a_compactor_that_fails_leaves_the_log_as_it_was_and_is_tried_again_late
     assert "was not compacted" in stage[1].traced(traces.Warned)[-1].text
     assert not [name for name in stage[1].disk.files if name.endswith(".cleaned")]
     assert stage[1].records() == before
-    assert stage[1].core.periodic_tasks.compactions.failures == 1
+    assert stage[1].core.parts.periodic_tasks.compactions.failures == 1
     stage.wait(2 * BACKOFF_MS)
     assert not stage[1].heard(bus.StartCompaction)
     stage.wait(3 * BACKOFF_MS)

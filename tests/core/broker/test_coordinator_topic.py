@@ -43,7 +43,7 @@ def test_an_id_is_served_by_the_shard_of_its_partition() -> None:
     )
     stage.deliver()
     stage.wait(1)
-    groups = stage[1].core.groups
+    groups = stage[1].core.context.groups
     assert sorted(groups.shards) == [0, 2, 4, 6, 8, 10]
     outcomes: list[Any] = []
     for number in range(40):

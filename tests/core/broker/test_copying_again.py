@@ -87,7 +87,7 @@ def test_a_follower_that_restarts_while_it_copies_goes_on_where_it_was() -> None
     stage = with_follower_before_a_tombstone()
     compact_leader(stage)
     compact_leader(stage)
-    stage[1].core.outgoing.credit_bytes = 1
+    stage[1].core.parts.outgoing.credit_bytes = 1
     start_killed(stage)
     replicating.deliver_until(stage, bus.Ack)
     assert 0 < stage[2].log.log_end_offset < stage[1].log.removed_end
@@ -101,7 +101,7 @@ def test_a_leader_removes_no_tombstone_while_a_follower_is_still_copying() -> No
     stage = with_follower_before_a_tombstone()
     # The high watermark waits for a follower that has lately been caught up.
     stage.wait(stage[1].core.state.lag_max_ms + 1)
-    stage[1].core.outgoing.credit_bytes = 0
+    stage[1].core.parts.outgoing.credit_bytes = 0
     start_killed(stage)
     compact_leader(stage)
     compact_leader(stage)
@@ -127,12 +127,12 @@ def test_a_follower_starts_over_when_a_compaction_overtakes_its_stream() -> None
     compact_leader(stage)
     write(stage, 10)
     job = requested_compaction(stage)
-    stage[1].core.outgoing.credit_bytes = 0
+    stage[1].core.parts.outgoing.credit_bytes = 0
     start_killed(stage)
     stage.deliver()
     work(stage[1])
     end(stage[1], job)
-    stage[1].core.outgoing.credit_bytes = 1 << 20
+    stage[1].core.parts.outgoing.credit_bytes = 1 << 20
     stage.wait(1000)
     assert stage[2].records() == stage[1].records()
     assert resets(stage) == [bus.CopyCause.MISSED_REMOVALS]
@@ -214,7 +214,7 @@ def test_a_follower_copies_again_when_the_leader_has_other_records_in_the_compac
 @pytest.mark.parametrize("leader", [2, 3])
 def test_half_a_copy_of_a_compacted_log_and_an_older_log_become_equal(leader: int) -> None:
     stage = with_compacted_leader()
-    stage[1].core.outgoing.credit_bytes = 1
+    stage[1].core.parts.outgoing.credit_bytes = 1
     start_killed(stage, 3)
     replicating.deliver_until(stage, bus.Ack)
     assert 0 < stage[3].log.log_end_offset < stage[1].log.compacted_end.offset
@@ -230,7 +230,7 @@ def test_half_a_copy_of_a_compacted_log_and_an_older_log_become_equal(leader: in
 
 def test_a_follower_as_long_as_half_a_copy_joins_the_isr_only_after_copying_it() -> None:
     stage = with_compacted_leader()
-    stage[1].core.outgoing.credit_bytes = 1
+    stage[1].core.parts.outgoing.credit_bytes = 1
     start_killed(stage, 3)
     replicating.deliver_until(stage, bus.Ack)
     assert stage[3].log.log_end_offset == stage.killed[2].log.log_end_offset
@@ -280,7 +280,7 @@ def test_a_follower_keeps_committed_records_and_reports_the_leader_that_lacks_th
     first, *repeated = stage[2].heard(bus.RecordsMissing)
     assert (first.broker_id, first.log_end_offset, first.committed_end) == (1, 6, 10)
     assert repeated
-    [kept] = stage[2].core.replica_set.notices
+    [kept] = stage[2].core.parts.replica_set.notices
     assert kept.kind == traces.WarningKind.COMMITTED_KEPT
     assert (kept.first_offset, kept.last_offset) == (6, 9)
 
@@ -327,8 +327,8 @@ def test_a_follower_that_loses_records_which_it_had_kept_says_only_that_they_are
     kept = warned(f"orders-0: kept {records}", traces.WarningKind.COMMITTED_KEPT)
     lost = warned(f"orders-0: lost {records}", traces.WarningKind.COMMITTED_TRUNCATED)
     assert stage[2].traced(traces.Warned) == [kept, lost]
-    assert stage[2].core.replica_set.notices == []
-    assert stage[2].core.replica_set.losses == [lost]
+    assert stage[2].core.parts.replica_set.notices == []
+    assert stage[2].core.parts.replica_set.losses == [lost]
 
 
 @pytest.mark.parametrize("isr", [[1, 2], [1]])

@@ -270,7 +270,7 @@ def test_a_log_that_goes_offline_ends_the_wait() -> None:
     reader = Reader(broker).idle({0: 0, 1: 0})
     reader.send({}, max_wait_ms=500)
     broker.log.mark_failed("broken")
-    broker.core.pending_work.mark_dirty(broker.replica)
+    broker.core.context.pending_work.mark_dirty(broker.replica)
     broker.run()
     assert reader.receive() == {0: ErrorCode.KAFKA_STORAGE_ERROR}
 

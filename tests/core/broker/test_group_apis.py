@@ -164,7 +164,7 @@ def test_the_retention_time_of_a_commit_applies(version: int) -> None:
     for wait_ms in (500, 1000):
         groups.stage.wait(wait_ms)
         groups.stage[1].run()
-        core.groups.expire_offsets(groups.stage[1].turn)
+        core.context.groups.expire_offsets(groups.stage[1].turn)
         groups.stage[1].run()
         groups.settle()
         offsets.append(groups.offset())

@@ -283,7 +283,7 @@ def poison(groups: Groups, batch: bytearray) -> None:
     turn = groups.stage[1].turn
     turn.now_ms, turn.wall_ms = groups.stage[1].clock()
     replica.log.append_broker_batch(turn, batch, replica.leader.leader_epoch)
-    core.pending_work.mark_dirty(replica)
+    core.context.pending_work.mark_dirty(replica)
     groups.stage[1].run()
     groups.settle()
 

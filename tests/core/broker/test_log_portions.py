@@ -53,9 +53,9 @@ def trim_all(stage: Stage) -> None:
 
 def distrust_logs(follower: Member) -> None:
     """Let the follower find that its files are old, and open its streams again."""
-    follower.core.replica_set.distrust_old_logs(follower.turn, has_old_files=True)
+    follower.core.parts.replica_set.distrust_old_logs(follower.turn, has_old_files=True)
     for replica in follower.core.replicas.values():
-        follower.core.incoming._reopen(replica, follower.turn)
+        follower.core.parts.incoming._reopen(replica, follower.turn)
     follower.run()
 
 
@@ -115,7 +115,7 @@ def test_a_follower_does_not_repeat_its_open_while_the_truncation_waits() -> Non
     distrust_logs(stage[2])
     stage.deliver()
     stage.now_ms += 1000
-    stage[2].core.incoming.retry_opens(stage[2].turn)
+    stage[2].core.parts.incoming.retry_opens(stage[2].turn)
     stage[2].run()
     assert not stage.waiting(bus.Open)
 

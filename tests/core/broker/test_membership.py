@@ -229,8 +229,8 @@ def test_a_delayed_answer_waits_for_new_metadata_or_its_time_limit() -> None:
     stage.create([2, 1])
     stage.kill(2)
     core = stage[1].core
-    assert core.peers.has_dead_brokers()
-    assert core.peers.is_dead(2)
+    assert core.context.peers.has_dead_brokers()
+    assert core.context.peers.is_dead(2)
     calls: list[str] = []
     is_over = lambda: core.image.partition(TP).leader == 1  # noqa: E731
     core.context.delayed_responses.add(

@@ -200,7 +200,7 @@ def test_a_follower_behind_is_fed_from_the_file_within_its_credit() -> None:
 
     def watch(source: int, target: int, message: bus.Message) -> bool:
         nonlocal unacknowledged
-        peer = stage[1].core.outgoing.peers.get(2)
+        peer = stage[1].core.parts.outgoing.peers.get(2)
         if peer is not None:
             unacknowledged = max(unacknowledged, peer.unacknowledged_bytes)
         return False
@@ -210,7 +210,7 @@ def test_a_follower_behind_is_fed_from_the_file_within_its_credit() -> None:
     stage.deliver(watch)
     assert stage[2].records() == [blob] * 20
     assert unacknowledged <= (4 << 20)
-    assert stage[1].core.outgoing.peers[2].unacknowledged_bytes == 0
+    assert stage[1].core.parts.outgoing.peers[2].unacknowledged_bytes == 0
 
 
 def test_a_follower_that_lags_leaves_the_isr_only_when_the_controller_says_so() -> None:
@@ -677,7 +677,7 @@ def test_after_a_power_cut_only_what_was_synced_counts_as_committed() -> None:
     stage.wait(1000)
     follower = stage[2]
     assert follower.log.high_watermark == 2
-    follower.run(TaskDue(follower.core.periodic_tasks._checkpoint_watermarks))
+    follower.run(TaskDue(follower.core.parts.periodic_tasks._checkpoint_watermarks))
     stage.restart(2, "lossy")
     assert (stage[2].log.high_watermark, stage[2].log.log_end_offset) == (0, 2)
     stage.wait(1000)
@@ -942,7 +942,7 @@ def test_a_log_whose_disk_failed_before_the_broker_is_a_member_is_reported_as_of
     stage.create([1])
     write(stage, 1, b"a")
     stage[1].log.mark_failed("sync: EIO")
-    stage[1].core.pending_work.mark_dirty(stage[1].replica)
+    stage[1].core.context.pending_work.mark_dirty(stage[1].replica)
     stage[1].hears(
         COORDINATOR, bus.HeartbeatReply(stage[1].core.epoch, 1, True, unknown_epoch=True)
     )
@@ -986,7 +986,7 @@ def test_a_damaged_log_stays_marked_until_the_controller_knows_of_it() -> None:
     [register] = stage[1].heard(bus.Register)
     assert register.logs[0].is_damaged
     assert mark not in disk.files
-    assert any("is damaged" in notice.text for notice in stage[1].core.replica_set.notices)
+    assert any("is damaged" in notice.text for notice in stage[1].core.parts.replica_set.notices)
 
 
 def test_a_sync_that_failed_and_a_push_in_one_turn_stop_the_log_and_not_the_broker() -> None:
@@ -1011,4 +1011,4 @@ def test_a_push_counts_only_the_bytes_that_it_has() -> None:
     stage = Stage(2)
     entry = bus.PushEntry(1, 0, size=2**63 - 1, high_watermark=0, log_start_offset=0)
     stage[2].hears(1, bus.Push([entry]), b"short")
-    assert stage[2].core.incoming.received_bytes == 0
+    assert stage[2].core.parts.incoming.received_bytes == 0

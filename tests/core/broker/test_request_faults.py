@@ -52,7 +52,7 @@ def test_requests_that_repeat_earlier_ones_fail_like_any_other() -> None:
     leader = stage[1]
     for number in range(3):
         leader.asks(produce(b"value"), 9, correlation=number)
-    assert leader.core.connections.by_number[1].produce_templates, "the short way is open"
+    assert leader.core.context.connections.by_number[1].produce_templates, "the short way is open"
     set_faults(leader, RequestFault(api=PRODUCE, error=REFUSED))
     leader.answers()
     leader.asks(produce(b"value"), 9, correlation=4)

@@ -127,7 +127,7 @@ def test_the_fast_path_is_off_until_nobody_reads(stage: Stage, monkeypatch) -> N
     assert len(reader.read()) == 1
     stage.wait(LEASE_MS + 1)
     assert takes_fast_path()
-    assert stage[1].core.connections.request_log is None
+    assert stage[1].core.context.connections.request_log is None
 
 
 def test_a_slow_reader_misses_lines_and_can_count_them(stage: Stage) -> None:

@@ -221,7 +221,7 @@ def test_a_refused_session_timeout_names_the_limit(session_ms: int, cause: str) 
 def test_a_refusal_is_noticed_on_a_connection_that_uses_the_fast_path(broker: Member) -> None:
     for _ in range(3):
         broker.asks(produce(b"value"), 9)
-    assert broker.core.connections.by_number[1].produce_templates
+    assert broker.core.context.connections.by_number[1].produce_templates
     broker.asks(produce(TOO_LARGE), 9)
     assert descriptions(broker) == ["Produce to orders, with MESSAGE_TOO_LARGE"]
 

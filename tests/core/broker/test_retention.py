@@ -176,7 +176,7 @@ def test_a_kill_during_a_deletion_does_not_look_like_damage(by: str) -> None:
                 member.asks(trim(10), 2)
         except Killed:
             again = stage.restart(1, "crash")
-            assert not again.core.replica_set.notices, survived
+            assert not again.core.parts.replica_set.notices, survived
             assert again.log.log_end_offset == 10
             assert again.log.log_start_offset in (0, 10)
             assert again.log.chain.index_of(again.log.log_start_offset) == 0

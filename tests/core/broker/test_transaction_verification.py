@@ -562,7 +562,7 @@ def check(chaos: Chaos) -> None:
     stage = chaos.stage
     stage.deliver()
     stage.wait(RESPONSE_MS + 200)
-    [shard] = stage[chaos.coordinator].core.transactions.shards.values()
+    [shard] = stage[chaos.coordinator].core.context.transactions.shards.values()
     log = stage[1].log
     for producer_id in log.producers.transactions.open:
         transaction = shard.entries[ID].transaction

@@ -257,7 +257,7 @@ def test_groups_that_cannot_be_loaded_hold_up_no_transaction() -> None:
     stage[1].core.replicas[OFFSETS].log.append_broker_batch(stage[1].turn, invalid, 0)
     stage[1].run()
     processing.lead(1)
-    [shard] = stage[1].core.groups.shards.values()
+    [shard] = stage[1].core.context.groups.shards.values()
     assert shard.phase is ShardPhase.FAILED
     assert processing.ask(end(producer), 4).error_code == 0
     assert processing.state() == "COMPLETE_COMMIT"

@@ -126,7 +126,7 @@ def test_a_follower_acknowledges_nothing_before_the_leader_has_compared_their_lo
 def test_a_stream_that_the_leader_has_closed_is_opened_again_whatever_other_streams_get() -> None:
     stage = replicated([1, 2])
     add_partition(stage, [1, 2], isr=[1, 2])
-    stage[1].core.outgoing.close_partition(stage[1].replica.leader)
+    stage[1].core.parts.outgoing.close_partition(stage[1].replica.leader)
     stage[1].run(write(b"a"))
     stage.wait(2000)
     stage[1].run(write(b"b", partition=1))
@@ -268,7 +268,7 @@ def test_a_follower_without_a_leader_reports_a_failed_log_only_to_the_controller
     stage = replicated([1, 2])
     stage.change(leader=-1)
     follower = stage[2]
-    follower.core.roles.take_offline(follower.replica, follower.turn, "EIO")
+    follower.core.parts.roles.take_offline(follower.replica, follower.turn, "EIO")
     follower.run()
     assert follower.heard(bus.LogDirFailed)
     assert not follower.heard(bus.Ack)

@@ -127,7 +127,7 @@ def test_the_streams_take_no_position_from_another_incarnation_than_their_own() 
     stage.change(leader=1)
     stage.wires.clear()
     leader = stage[1]
-    outgoing = leader.core.outgoing
+    outgoing = leader.core.parts.outgoing
     entry = msgspec.structs.replace(open_entry(1, log_end_offset=0), leader_epoch=1)
     outgoing.open(2, 1, entry, leader.replica, leader.turn)
     assert known_position(stage, 2) == UNKNOWN

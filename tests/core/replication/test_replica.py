@@ -15,7 +15,7 @@ def apply_state(member: Member, state: PartitionChanged) -> bool:
     core = member.core
     return bool(
         member.replica.apply_partition_state(
-            member.turn, member.id, state, core.incoming, core.outgoing
+            member.turn, member.id, state, core.parts.incoming, core.parts.outgoing
         )
     )
 
@@ -57,7 +57,7 @@ def test_a_replica_that_is_offline_takes_no_role_in_a_later_epoch() -> None:
     stage = replicated([1, 2])
     member = stage[2]
     for cause in ("the first failure", "a later failure"):
-        member.core.roles.take_offline(member.replica, member.turn, cause)
+        member.core.parts.roles.take_offline(member.replica, member.turn, cause)
     member.run()
     assert member.replica.offline == "the first failure"
     assert len(member.traced(traces.LogOffline)) == 1

@@ -189,7 +189,7 @@ def test_a_super_user_and_the_owner_are_not_refused(stage: Stage, broker: Member
     allow(stage, *(acl(Operation.ALL, "*", kind, Permission.DENY) for kind in OPERATIONS))
     version = api.versions.high
     request = decode(api.request_class, encode(example(api.request_class), version), version)
-    broker.core.connections.get_or_create(1).user = "admin"
+    broker.core.context.connections.get_or_create(1).user = "admin"
     broker.asks(request, version)
     for response in broker.answers():
         assert REFUSALS.isdisjoint(errors(response))
@@ -202,7 +202,7 @@ def test_patterns_and_sessions_reach_all_topics_only_for_the_owner_and_super_use
     broker: Member, number: int, user: str, sees_all: bool
 ) -> None:
     """The connections of the owner have negative numbers."""
-    connection = broker.core.connections.get_or_create(number)
+    connection = broker.core.context.connections.get_or_create(number)
     connection.user = user
     authorization = broker.core.context.authorization
     may_describe = authorization.visible_topic_filter(connection)
@@ -212,7 +212,7 @@ def test_patterns_and_sessions_reach_all_topics_only_for_the_owner_and_super_use
 
 
 def test_a_session_looks_for_the_causes_of_only_a_few_denials(broker: Member) -> None:
-    connection = broker.core.connections.get_or_create(1)
+    connection = broker.core.context.connections.get_or_create(1)
     call = SimpleNamespace(connection=connection)
     may_read = broker.core.context.authorization.topic_filter(call, broker.turn)
     with mock.patch.object(ClientAuthorization, "report_denial") as report_denial:
@@ -334,7 +334,7 @@ def test_every_response_follows_the_acls_of_its_moment(stage: Stage, broker: Mem
     random = Random(5)
     users = {1: "alice", 2: "bob", 3: "alice"}
     for connection, user in users.items():
-        broker.core.connections.get_or_create(connection).user = user
+        broker.core.context.connections.get_or_create(connection).user = user
     present: set[Acl] = set()
     refused = 0
     for _ in range(400):
@@ -404,7 +404,7 @@ def test_a_partly_refused_request_is_not_remembered_as_one_to_repeat(
     allow(stage, acl(WRITE), acl(READ))
     broker.asks(two_topics(produce(b"a"), "topic_data"), 9)
     broker.asks(two_topics(fetch(0), "topics"), 12)
-    connection = broker.core.connections.get_or_create(1)
+    connection = broker.core.context.connections.get_or_create(1)
     assert not connection.produce_templates
     assert not connection.fetch_templates
 

@@ -144,7 +144,7 @@ def test_requests_with_long_names_are_not_remembered() -> None:
         parts = request_frame(fetch(0, max_wait_ms=0), 12, 1, name)
         stage[1].run(Request(1, memoryview(bytearray(b"".join(parts))[4:])))
         stage[1].run(Request(1, memoryview(bytearray(b"".join(parts))[4:])))
-    assert len(stage[1].core.connections.by_number[1].fetch_templates) == 1
+    assert len(stage[1].core.context.connections.by_number[1].fetch_templates) == 1
 
 
 def test_a_session_that_does_not_exist_is_refused_again_and_again() -> None:

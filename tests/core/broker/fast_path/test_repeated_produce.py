@@ -176,7 +176,7 @@ def test_a_request_that_cannot_be_served_the_short_way_is_remembered_once() -> N
     for correlation in range(3):
         stage[1].asks(produce(b"value"), 9, correlation=correlation)
         stage.deliver()
-    assert len(stage[1].core.connections.by_number[1].produce_templates) == 1
+    assert len(stage[1].core.context.connections.by_number[1].produce_templates) == 1
 
 
 def test_requests_with_long_names_are_not_remembered() -> None:
@@ -186,4 +186,4 @@ def test_requests_with_long_names_are_not_remembered() -> None:
         frame = frame_of(produce(b"value"), 9, correlation, client)
         stage[1].run(Request(1, memoryview(frame)))
         stage.deliver()
-    assert len(stage[1].core.connections.by_number[1].produce_templates) == 1
+    assert len(stage[1].core.context.connections.by_number[1].produce_templates) == 1

@@ -373,7 +373,7 @@ def test_markers_are_skipped_and_aborted_records_if_wanted(isolation: str, expec
         broker.log.append_broker_batch(broker.turn, bytearray(data), 0)
         if commits is not None:
             broker.log.append_marker(broker.turn, build_marker(Marker(commits, 0), id, 0, 0), 0, 1)
-    broker.core.pending_work.mark_dirty(broker.replica)
+    broker.core.context.pending_work.mark_dirty(broker.replica)
     broker.run()
     assert queue.worker().fetch() == expected
 

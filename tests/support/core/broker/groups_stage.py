@@ -125,7 +125,7 @@ class Groups:
         return answer
 
     def shard(self, id: int = 1) -> Any:
-        return self.stage[id].core.groups.shards.get(0)
+        return self.stage[id].core.context.groups.shards.get(0)
 
     def offset(self, *, to: int = 1) -> int:
         answer = self.ask(fetch(9), 9, to=to)

@@ -100,7 +100,7 @@ class Transactions:
 
     def state(self, id: int = 1) -> str:
         """The state of the transactional id, as its coordinator knows it."""
-        [shard] = self.stage[id].core.transactions.shards.values()
+        [shard] = self.stage[id].core.context.transactions.shards.values()
         return str(shard.entries[ID].transaction.state.name)
 
 

@@ -70,7 +70,7 @@ class Queue(Groups):
         return self
 
     def worker(self, name: str = "a", to: int = 1, partitions: tuple[int, ...] = (0,)) -> Worker:
-        if not self.stage[1].core.groups.shards[0].is_share_group("g"):
+        if not self.stage[1].core.context.groups.shards[0].is_share_group("g"):
             self.join("founder")
             self.ask(beat("founder", -1), 1)
         return Worker(self, name, to, partitions)
