@@ -1,7 +1,7 @@
 """Records how the client of a TCP connection produces and fetches, for `ClientConnection`.
 
 Each decoded request is recorded before injected faults apply to it. The fast path only serves
-repetitions of decoded requests, so it only clears `has_one_record`.
+repetitions of decoded requests, so it only sets `acks` and clears `has_one_record`.
 """
 
 from __future__ import annotations

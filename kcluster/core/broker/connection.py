@@ -24,7 +24,7 @@ NAME_CHARACTERS: Final = 200
 
 class OpenRequest(Protocol):
     """A request in the queue of its connection, until its response is sent in request order: a
-    `Call`, a `DelayedFastProduce` or a `HeaderlessToken`."""
+    `Call` or a `HeaderlessToken`."""
 
     @property
     def connection(self) -> Connection: ...

@@ -39,7 +39,9 @@ class PendingWork:
         if not leader.tail:
             self.with_tail.append(replica)
         leader.cache_batch(base_offset, end_offset, batch)
-        self._traffic.count_write(replica.tp.topic, len(batch), end_offset - base_offset)
+        traffic = self._traffic.by_topic[replica.tp.topic]
+        traffic.bytes_in += len(batch)
+        traffic.records_in += end_offset - base_offset
         self.mark_dirty(replica)
 
     def fail_corrupt_log(self, replica: Replica, error: CorruptLogError) -> ApiError:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from kcluster.basics.partitions import NO_EPOCH, TopicId, TopicPartition
+from kcluster.basics.partitions import NO_EPOCH, TopicPartition
 from kcluster.errors import ApiError, ErrorCode
 
 if TYPE_CHECKING:
@@ -24,14 +24,6 @@ def missing_replica_error(state: BrokerState, topic: str, partition: int) -> Err
     if state.image.partition(TopicPartition(topic, partition)) is None:
         return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     return ErrorCode.NOT_LEADER_OR_FOLLOWER
-
-
-def replica_of(state: BrokerState, tp: TopicPartition, topic_id: TopicId) -> Replica | None:
-    """The replica of a partition on this broker, if there is one. Without a name in `tp`, the topic
-    is found by its id."""
-    if not tp.topic:
-        tp = TopicPartition(state.image.topic_names.get(topic_id, ""), tp.partition)
-    return state.replicas.get(tp)
 
 
 def require_leader(

@@ -146,7 +146,7 @@ class RequestLog:
     def end(self, request: OpenRequest, turn: Turn, *, is_faulty: bool) -> None:
         """Record that the response to a request is sent, or that it needs none. `is_faulty` says
         that a fault of the connection may keep the response from the client."""
-        header = getattr(request, "header", None)  # The fast path and SASL's tokens have none.
+        header = getattr(request, "header", None)  # SASL's tokens have none.
         entry = (
             self._open.pop((request.connection, header.correlation_id), None) if header else None
         )

@@ -3,7 +3,7 @@
 A request is refused for good when the broker does not have its API or its version, or when its
 response has one of the `PERMANENT_ERRORS`. Successful responses are not searched for errors: the
 encoder reads every error code anyway, and tells `Call.respond` when one is set. The fast path only
-repeats requests that were served, and leaves their refusals to the handlers.
+repeats requests that were served, and leaves their refusals to `Call.respond`.
 
 The first refusal of its kind also makes an event, with the cause.
 """

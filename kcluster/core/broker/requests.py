@@ -3,7 +3,7 @@
     frame -> decode -> record -> authorize -> inject faults -> handler -> response: sent now
                                                                       `-> None: in a later turn
 
-A request that repeats an earlier one skips all these stages; see `serve_on_fast_path`.
+A request that repeats an earlier one skips the stages before the handler: `serve_on_fast_path`.
 
 Malformed bytes close the connection. So does a request in a version that is not supported, except
 for ApiVersions, whose response lists the supported versions (KIP-511).
@@ -48,10 +48,10 @@ def serve_on_fast_path(
         if turn.now_ms <= request_log.until_ms:
             return False
         broker.connections.request_log = None
-    if connection.produce_templates and repeated_produce.try_serve(broker, connection, frame, turn):
+    if connection.fetch_templates and repeated_fetch.try_serve(broker, connection, frame, turn):
         return True
-    has_templates = bool(connection.fetch_templates)
-    return has_templates and repeated_fetch.try_serve(broker, connection, frame, turn)
+    has_templates = bool(connection.produce_templates)
+    return has_templates and repeated_produce.try_serve(broker, connection, frame, turn)
 
 
 def serve(
@@ -83,9 +83,13 @@ def serve(
     passed = _inject_faults(broker, call, allowed, frame, turn)
     if passed is None:
         return True
-    _call_handler(broker, call, passed, turn)
+    template = None
     if passed is request and type(request) is ProduceRequest:
-        repeated_produce.remember_template(call, frame, request)
+        # This handler clears fields, too.
+        template = repeated_produce.build_template(call, frame, request)
+    _call_handler(broker, call, passed, turn)
+    if template is not None and call.parts is None:  # The batch is accepted, and waits.
+        connection.produce_templates.append(template)
     return True
 
 

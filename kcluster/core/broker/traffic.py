@@ -14,11 +14,6 @@ class TrafficCounts:
         self._deleted = TrafficCounters()
         """The traffic of all deleted topics together, so that the total never falls."""
 
-    def count_write(self, topic: str, size: int, records: int) -> None:
-        traffic = self.by_topic[topic]
-        traffic.bytes_in += size
-        traffic.records_in += records
-
     def count_read(self, topic: str, size: int) -> None:
         self.by_topic[topic].bytes_out += size
 
@@ -36,6 +31,5 @@ class TrafficCounts:
 
 
 def _add_traffic(total: TrafficCounters, traffic: TrafficCounters) -> None:
-    total.bytes_in += traffic.bytes_in
-    total.bytes_out += traffic.bytes_out
-    total.records_in += traffic.records_in
+    for field in TrafficCounters.__struct_fields__:
+        setattr(total, field, getattr(total, field) + getattr(traffic, field))

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 from kcluster.core.broker.apis import produce
 from kcluster.core.broker.confirmation_wait import ConfirmationWait
 from kcluster.core.broker.controller_channel import ControllerChannel
-from kcluster.core.broker.fast_path import repeated_produce
 from kcluster.core.broker.peer_liveness import PeerProcesses
 from kcluster.core.log import reading, retention, truncation
 from kcluster.core.log.compaction import plan
@@ -32,36 +30,23 @@ from kcluster.wire.records.batch_header import Field
 from kcluster.wire.records.batches import HEADER
 
 
-def _acks_before_replication(
-    real: Any, broker: Any, replica: Any, data: Any, part: Any, acks: int, *rest: Any
-) -> Any:
-    return real(broker, replica, data, part, 1 if acks == -1 else acks, *rest)
+def _acks_before_replication(real: Any, replica: Any, records: Any, acks: int, *rest: Any) -> None:
+    real(replica, records, 1 if acks == produce.ALL else acks, *rest)
 
 
-def _acks_duplicates_early(real: Any, broker: Any, replica: Any, *rest: Any) -> Any:
-    _data, _part, _acks, _version, delayed, *_ = rest
-    before = replica.log.log_end_offset, delayed.open if delayed is not None else 0
-    real(broker, replica, *rest)
-    if replica.log.log_end_offset == before[0] and delayed is not None:
-        for index in range(before[1], delayed.open):
-            delayed.parts[index - delayed.open] = None
-        delayed.open = before[1]
+def _acks_duplicates_early(real: Any, replica: Any, *rest: Any) -> None:
+    _records, _acks, delayed, index, _turn = rest
+    log_end_offset = replica.log.log_end_offset
+    real(replica, *rest)
+    if replica.log.log_end_offset == log_end_offset and index in delayed.waiting:
+        delayed.outcomes[index] = delayed.waiting.pop(index)
 
 
-def patch_produce_path(wrapper: Callable[..., Any]) -> tuple[Patch, ...]:
-    """Return patches that `wrap` how `produce.py` appends a batch, and turn off the fast path so
-    that this code serves all requests."""
-    no_fast_path = patch(repeated_produce, "try_serve", always_return(False))
-    return no_fast_path + wrap(produce, "_append_batch", wrapper)
-
-
-def _refuses_after_append(
-    real: Any, broker: Any, replica: Any, data: Any, part: Any, acks: int, *rest: Any
-) -> Any:
+def _refuses_after_append(real: Any, replica: Any, records: Any, acks: int, *rest: Any) -> Any:
     leader = replica.leader
     if acks != produce.ALL or leader is None or leader.has_enough_replicas:
-        return real(broker, replica, data, part, acks, *rest)
-    real(broker, replica, data, part, 0, rest[0], None, *rest[2:])
+        return real(replica, records, acks, *rest)
+    real(replica, records, 0, *rest)
     raise ApiError(ErrorCode.NOT_ENOUGH_REPLICAS)
 
 
@@ -206,7 +191,7 @@ LOG_MUTANTS = index_by_name(
         "acks=all gets its response as soon as the leader has written the records",
         "INV-15",
         (),
-        patch_produce_path(_acks_before_replication),
+        wrap(produce, "_append_batch", _acks_before_replication),
     ),
     Mutant(
         "appends-after-an-error",
@@ -228,14 +213,14 @@ LOG_MUTANTS = index_by_name(
         "a repeated idempotent batch is acknowledged before the original is committed",
         "INV-15, REP-5",
         (),
-        patch_produce_path(_acks_duplicates_early),
+        wrap(produce, "_append_batch", _acks_duplicates_early),
     ),
     Mutant(
         "refuses-after-the-append",
         "a produce request gets NOT_ENOUGH_REPLICAS after its records were appended",
         "INV-6, REP-12",
         (),
-        patch_produce_path(_refuses_after_append),
+        wrap(produce, "_append_batch", _refuses_after_append),
     ),
     Mutant(
         "reads-to-the-end-of-a-segment",

@@ -22,7 +22,6 @@ from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.restart_kind import RestartKind
 from kcluster.core.broker.broker import BrokerCore
 from kcluster.core.broker.connections import Call, ClientConnections
-from kcluster.core.broker.fast_path.repeated_produce import DelayedFastProduce
 from kcluster.core.controller.controller import ControllerCore
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged
@@ -433,11 +432,11 @@ def known_dead_incarnations(
 
 def _queued_responses(connections: ClientConnections) -> set[RequestId]:
     """Return the responses that are ready but not sent, because responses are sent in the order of
-    requests. Responses to repeated Produce requests are left out."""
+    requests."""
     queued: set[RequestId] = set()
     for number, connection in connections.by_number.items():
         for call in connection.calls:
-            if call.parts is not None and not isinstance(call, DelayedFastProduce):
+            if call.parts is not None:
                 assert isinstance(call, Call), "simulated clients send no SASL tokens"
                 queued.add((number, call.header.correlation_id))
     return queued

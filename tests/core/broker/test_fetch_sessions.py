@@ -25,7 +25,7 @@ from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, ForgottenTopic
 from kcluster.wire.records.batches import TRANSACTIONAL
 from kcluster.wire.security import Security
-from tests.support.core.broker.fast_path import check_agreement
+from tests.support.core.broker.fast_path import accounting_of, check_agreement
 from tests.support.core.broker.markers import marker
 from tests.support.core.broker.request_faults import set_faults
 from tests.support.core.broker.stage import TOPIC_ID, Member, Stage, batch, produce, values_of
@@ -476,6 +476,6 @@ def test_the_fast_path_and_the_general_one_agree(version: int, monkeypatch: Any)
                 reader.epoch = 0
             reader.fetch(offsets, session_epoch=epoch, max_bytes=100)
             responses.append(reader.response)
-        return responses
+        return responses + accounting_of(broker)
 
     check_agreement(repeated_fetch, outcome, 10, monkeypatch)

@@ -65,6 +65,7 @@ from kcluster.wire.messages.fetch import (
 )
 
 if TYPE_CHECKING:
+    from kcluster.core.broker.connection import Connection
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.context import BrokerContext
     from kcluster.core.broker.fetch_sessions import CachedPartition, FetchSession
@@ -238,8 +239,8 @@ class FetchAttempt:
     """One attempt to read what a fetch asks for, and the response that it would give."""
 
     __slots__ = (
-        "_broker", "_fetch", "_found", "_included", "_is_last", "_may_read", "_positions",
-        "has_news", "response", "roles", "size",
+        "_broker", "_fetch", "_included", "_is_last", "_may_read", "_reads", "has_news",
+        "response", "roles", "size",
     )  # fmt: skip
 
     def __init__(self, fetch: DelayedFetch, turn: Turn, *, is_last: bool = False) -> None:
@@ -249,10 +250,9 @@ class FetchAttempt:
         self._is_last = is_last
         self._broker = fetch.broker
         self.size = 0
-        self._found: list[tuple[str, int]] = []
-        """The topic and the number of bytes of each partition from which records were read."""
-        self._positions: dict[Replica, int] = {}
-        """For each partition without an error, the offset from which the client will go on."""
+        self._reads: dict[Replica, tuple[int, int]] = {}
+        """For each partition without an error, the offset from which the client will go on, and
+        the number of bytes that were read."""
         self.has_news = False
         """The response has an error, a preferred replica or a diverging epoch: it is sent without
         waiting for records."""
@@ -289,10 +289,8 @@ class FetchAttempt:
         Call this when the response is sent."""
         connection = self._fetch.call.connection
         is_committed = self._fetch.request.isolation_level == READ_COMMITTED
-        for replica, offset in self._positions.items():
-            self._broker.read_positions.record(connection, replica, offset, is_committed, now_ms)
-        for topic, size in self._found:
-            self._broker.traffic.count_read(topic, size)
+        for replica, (offset, size) in self._reads.items():
+            record_read(self._broker, connection, replica, offset, size, is_committed, now_ms)
         for cached, part in self._included:
             reported = None if part.error_code else (part.high_watermark, part.log_start_offset)
             cached.on_sent(
@@ -377,7 +375,7 @@ class FetchAttempt:
         )
         leader = replica.leader
         if leader is None:
-            self._read_from_follower(name, replica, request_partition, part)
+            self._read_from_follower(replica, request_partition, part)
             return
         log = replica.log
         offset = request_partition.fetch_offset
@@ -398,10 +396,10 @@ class FetchAttempt:
                 self.has_news = True
                 return
         self.roles.append(leader)
-        self._read_records(name, replica, request_partition, part)
+        self._read_records(replica, request_partition, part)
 
     def _read_from_follower(
-        self, name: str, replica: Replica, request_partition: FetchPartition, part: PartitionData
+        self, replica: Replica, request_partition: FetchPartition, part: PartitionData
     ) -> None:
         """Read a partition that this broker follows (KIP-392). It reads only below the high
         watermark that the follower knows, where its log equals the leader's."""
@@ -422,13 +420,13 @@ class FetchAttempt:
         part.log_start_offset = log.log_start_offset
         self.roles.append(follower)
         if offset >= high_watermark:
-            self._positions[replica] = offset
+            self._reads[replica] = offset, 0
             return
         if request_partition.last_fetched_epoch >= 0 and self._detect_divergence(
             replica, request_partition, part
         ):
             return
-        self._read_records(name, replica, request_partition, part)
+        self._read_records(replica, request_partition, part)
 
     def _preferred_read_replica(self, leader: LeaderState, offset: int) -> int:
         """The follower in the fetch's rack that the consumer should read from, or -1 for this
@@ -455,11 +453,12 @@ class FetchAttempt:
         return best
 
     def _read_records(
-        self, name: str, replica: Replica, request_partition: FetchPartition, part: PartitionData
+        self, replica: Replica, request_partition: FetchPartition, part: PartitionData
     ) -> None:
         """Read record batches from the log into the partition's response `part`, within the size
         limits. Stop at the high watermark, or for read_committed at the last stable offset."""
-        offset = self._positions[replica] = request_partition.fetch_offset
+        offset = request_partition.fetch_offset
+        self._reads[replica] = offset, 0
         is_committed = part.aborted_transactions is not None
         upto = part.last_stable_offset if is_committed else part.high_watermark
         if offset >= upto:
@@ -482,8 +481,8 @@ class FetchAttempt:
                 ]
             self.size += result.size
             if self._fetch.call.faulty_response is None:  # A fault may keep the records back.
-                self._positions[replica] = result.next_offset
-            self._found.append((name, result.size))
+                offset = result.next_offset
+            self._reads[replica] = offset, result.size
 
     def _detect_divergence(
         self, replica: Replica, request_partition: FetchPartition, part: PartitionData
@@ -506,14 +505,38 @@ class FetchAttempt:
         return False
 
 
+def record_request(
+    broker: BrokerContext, connection: Connection, request: FetchRequest, turn: Turn
+) -> None:
+    """Record a request before it is served. Every Fetch request passes this function exactly once,
+    also on the fast path, unless ACLs or an injected fault have refused all of it."""
+    broker.skipped_records.on_fetch(connection.reader_id, request, turn.now_ms)
+
+
+def record_read(
+    broker: BrokerContext,
+    connection: Connection,
+    replica: Replica,
+    next_offset: int,
+    size: int,
+    is_committed: bool,
+    now_ms: int,
+) -> None:
+    """Record that a response, also one on the fast path, has `size` bytes of a partition."""
+    broker.read_positions.record(connection, replica, next_offset, is_committed, now_ms)
+    if size:
+        broker.traffic.count_read(replica.tp.topic, size)
+
+
 def handle(
     broker: BrokerContext, call: Call, request: FetchRequest, turn: Turn
 ) -> FetchResponse | None:
     """Respond with records, or let the request wait for them.
 
     Many requests of a consumer never get here. `fast_path/repeated_fetch.py` serves those over TCP
-    that name one partition, and differ from an earlier one only in their offset."""
-    broker.skipped_records.on_fetch(call.connection.reader_id, request, turn.now_ms)
+    that name one partition, and differ from an earlier one only in their offset. So what has
+    to see every request belongs in `record_request`."""
+    record_request(broker, call.connection, request, turn)
     session = None
     if request.uses_session:
         by_id = call.header.api_version >= FIRST_WITH_TOPIC_IDS

@@ -20,20 +20,21 @@ is in the transaction (TXN-6): see `transactional_produce.py`.
 Versions 3-13. The response to ApiVersions says 0-13, because librdkafka before 2.8 otherwise sends
 records uncompressed (KAFKA-18659).
 
-This is the hot path: a batch takes about 25 us between the socket and the response. So the loop in
-`handle` uses local variables and creates only one response object for each partition.
+This is the hot path: a batch takes about 25 us between the socket and the response. So the
+response is not built before it is due, and the fast path encodes it without building it.
 """
 
 from __future__ import annotations
 
 import functools
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from kcluster.core.broker import replica_lookup
 from kcluster.core.broker.advertised_addresses import leader_endpoints
+from kcluster.core.log.partition_log import LogAppendInfo
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, ErrorCode, InvalidRecords
@@ -41,7 +42,6 @@ from kcluster.wire.messages.produce import (
     BatchIndexAndErrorMessage,
     LeaderIdAndEpoch,
     NodeEndpoint,
-    PartitionProduceData,
     PartitionProduceResponse,
     ProduceRequest,
     ProduceResponse,
@@ -56,6 +56,7 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Turn
 
 ALL: Final = -1
+_VALID_ACKS: Final = (ALL, 1, 0)
 RECORD_ERRORS_MAX: Final = 1000
 """How many invalid records of one batch a response lists; further ones are left out."""
 ADMIN_CLIENT_ID: Final = "__admin_client"
@@ -67,44 +68,49 @@ _CODEC_AT: Final = 22
 
 
 class DelayedProduce(Waiter):
-    """A Produce request whose batches are appended, and which waits for the outcome of each."""
+    """A Produce request whose batches are appended, and which waits for the outcome of each. The
+    batches are numbered from 0, in the order of the request."""
 
     broker: BrokerContext
     call: Call
-    response: ProduceResponse
-    parts: list[PartitionProduceResponse | None] = msgspec.field(default_factory=list)
-    """The responses of the waiting partitions, by their index in the queues; None once the outcome
-    is known."""
-    open: int = 0
-    """How many partitions still wait."""
-    is_done: bool = False
+    request: ProduceRequest
+    """The request without its records, so that its frame does not stay in memory."""
+    respond: Respond
+    outcomes: dict[int, LogAppendInfo | PartitionProduceResponse] = msgspec.field(
+        default_factory=dict
+    )
+    """For each batch whose outcome is known, its offsets or the response that refuses it."""
+    waiting: dict[int, LogAppendInfo] = msgspec.field(default_factory=dict)
+    """The offsets of the other batches."""
 
     def on_wait_ended(self, turn: Turn, index: int, error: ErrorCode) -> None:
-        if self.is_done:
+        waiting = self.waiting
+        if index not in waiting:
             # The request has timed out. Its entries stay in the queues until their offset is
             # reached, which is now.
             return
-        part = self.parts[index]
-        if part is None:
-            return
-        self.parts[index] = None
-        self.open -= 1
-        if error:
-            set_error(part, error)
-        if not self.open:
+        self.outcomes[index] = _refusal(error) if error else waiting[index]
+        del waiting[index]
+        if not waiting:
             self.broker.deadlines.remove(self)
-            self._respond(turn)
+            self.respond(self, turn)
 
     def expire(self, turn: Turn) -> None:
-        for part in self.parts:
-            if part is not None:
-                set_error(part, ErrorCode.REQUEST_TIMED_OUT)
-        self._respond(turn)
+        for index in self.waiting:
+            self.outcomes[index] = _refusal(ErrorCode.REQUEST_TIMED_OUT)
+        self.waiting.clear()
+        self.respond(self, turn)
 
-    def _respond(self, turn: Turn) -> None:
-        self.is_done = True
-        self.parts.clear()
-        respond(self.broker, self.call, self.response, turn)
+
+Respond = Callable[[DelayedProduce, "Turn"], None]
+"""Sends the response to a request when the outcomes of all its batches are known."""
+
+
+def respond(delayed: DelayedProduce, turn: Turn) -> None:
+    response = _build_response(delayed)
+    if delayed.call.header.api_version >= 10:
+        _add_current_leaders(delayed.broker, delayed.call, response)
+    delayed.call.respond(turn, response)
 
 
 def handle(
@@ -112,97 +118,90 @@ def handle(
     call: Call,
     request: ProduceRequest,
     turn: Turn,
-    unverified: Mapping[TopicPartition, ApiError] | None = None,
-) -> ProduceResponse | None:
-    """Append the batches of a Produce request, and respond as its `acks` demands. `unverified` has
-    the errors of partitions that are not in the transaction. It is None until
-    `transactional_produce.py` has looked at the request.
+    respond: Respond = respond,
+) -> None:
+    """Append the batches of a Produce request, and respond as its `acks` demands. The fast path
+    has a `respond` of its own.
 
-    Most requests of a busy producer never get here. `fast_path/repeated_produce.py` serves those
-    over TCP with acks=all, one partition and no transaction, after the first of their kind."""
-    acks = request.acks
-    version = call.header.api_version
-    is_transactional = request.transactional_id is not None
-    if is_transactional and unverified is None:
-        append = functools.partial(handle, broker, call, request)
+    Every Produce request passes this function exactly once, also on the fast path, unless ACLs or
+    an injected fault have refused all of it."""
+    delayed = DelayedProduce(broker, call, request, respond)
+    if request.transactional_id is None:
+        _append_batches(delayed, turn)
+    else:
+        append = functools.partial(_append_batches, delayed)
         broker.transactional_produce.verify_and_append(call, request, append, turn)
-        return None
-    refusal = ErrorCode.NONE if acks in (0, 1, ALL) else ErrorCode.INVALID_REQUIRED_ACKS
-    topics: list[TopicProduceResponse] = []
-    response = ProduceResponse(responses=topics)
-    delayed = DelayedProduce(broker, call, response) if acks else None
-    replicas = broker.state.replicas
+
+
+def _append_batches(
+    delayed: DelayedProduce, turn: Turn, unverified: Mapping[TopicPartition, ApiError] | None = None
+) -> None:
+    """Append the batches of a request, and respond or wait. `unverified` has the errors of
+    partitions that are not in the request's transaction."""
+    broker = delayed.broker
+    call = delayed.call
+    request = delayed.request
+    acks = request.acks
+    has_topic_ids = call.header.api_version >= 13
     first_batches = broker.refused_first_batches
+    index = 0
     for topic in request.topic_data:
         name = topic.name
-        missing_error = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-        if version >= 13:
+        if has_topic_ids:
             name = broker.state.image.topic_names.get(topic.topic_id, "")
-            if not name:
-                missing_error = ErrorCode.UNKNOWN_TOPIC_ID
-        refused = refusal
-        if name in INTERNAL_TOPICS and call.header.client_id != ADMIN_CLIENT_ID:
-            refused = ErrorCode.INVALID_TOPIC_EXCEPTION
-        parts: list[PartitionProduceResponse] = []
-        topics.append(TopicProduceResponse(topic.name, topic.topic_id, partition_responses=parts))
         for data in topic.partition_data:
-            part = PartitionProduceResponse(index=data.index)
-            parts.append(part)
-            if refused:
-                set_error(part, refused)
-                continue
-            replica = replicas.get((name, data.index))  # type: ignore[call-overload]
-            if replica is None:
-                code = replica_lookup.missing_replica_error(broker.state, name, data.index)
-                if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                    code = missing_error
-                set_error(part, code)
-                first_batches.on_batch_refused(topic, data, part.error_code, turn.now_ms)
-                continue
             try:
+                if name in INTERNAL_TOPICS and call.header.client_id != ADMIN_CLIENT_ID:
+                    raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION)
+                if acks not in _VALID_ACKS:
+                    raise ApiError(ErrorCode.INVALID_REQUIRED_ACKS)
+                replica = broker.state.replicas.get((name, data.index))  # type: ignore[call-overload]
+                if replica is None:
+                    if has_topic_ids and not name:
+                        raise ApiError(ErrorCode.UNKNOWN_TOPIC_ID)
+                    code = replica_lookup.missing_replica_error(broker.state, name, data.index)
+                    raise ApiError(code)
                 if unverified and replica.tp in unverified:
                     raise unverified[replica.tp]
                 if first_batches.refused and replica.leader is not None:
                     first_batches.check_order(topic, data, replica.log, turn.now_ms)
-                _append_batch(
-                    broker, replica, data, part, acks, version, delayed, turn, is_transactional
-                )
+                _append_batch(replica, data.records, acks, delayed, index, turn)
             except InvalidRecords as error:
-                set_error(part, error.code, error.message)
+                part = _refusal(error.code, error.message)
                 part.record_errors = [
-                    BatchIndexAndErrorMessage(batch_index=index, batch_index_error_message=why)
-                    for index, why in error.records[:RECORD_ERRORS_MAX]
+                    BatchIndexAndErrorMessage(batch_index=record, batch_index_error_message=why)
+                    for record, why in error.records[:RECORD_ERRORS_MAX]
                 ]
+                delayed.outcomes[index] = part
             except ApiError as error:
-                set_error(part, error.code, error.message)
+                delayed.outcomes[index] = _refusal(error.code, error.message)
                 first_batches.on_batch_refused(topic, data, error.code, turn.now_ms)
-    if delayed is None:
-        if any(part.error_code for topic in topics for part in topic.partition_responses):
-            call.fail_without_response(turn, response)
-        else:
+            data.records = None
+            index += 1
+    if not acks:
+        if all(type(outcome) is LogAppendInfo for outcome in delayed.outcomes.values()):
             call.end_without_response(turn)
-        return None
-    if not delayed.open:
-        respond(broker, call, response, turn)
+        else:
+            call.fail_without_response(turn, _build_response(delayed))
+    elif not delayed.waiting:
+        delayed.respond(delayed, turn)
     elif acks == ALL:
         if broker.deadlines.is_full:
             delayed.expire(turn)
         else:
-            broker.deadlines.add(turn, max(request.timeout_ms, 0), delayed)
-    return None
+            broker.deadlines.add(turn, request.timeout_ms, delayed)
 
 
 def _append_batch(
-    broker: BrokerContext,
     replica: Replica,
-    data: PartitionProduceData,
-    part: PartitionProduceResponse,
+    records: memoryview | None,
     acks: int,
-    version: int,
-    delayed: DelayedProduce | None,
+    delayed: DelayedProduce,
+    index: int,
     turn: Turn,
-    is_transactional: bool,
 ) -> None:
+    """Append the batch with the number `index`, and let it wait if `acks` demands that. Raises
+    ApiError."""
     leader = replica.leader
     if leader is None:
         raise ApiError(
@@ -211,47 +210,52 @@ def _append_batch(
     if acks == ALL and not leader.accepts_acks_all:
         text = f"the ISR has {len(leader.isr)} members, but {leader.effective_min_isr} are required"
         raise ApiError(ErrorCode.NOT_ENOUGH_REPLICAS, text)
-    records = data.records
     if not records:
         text = "a partition's data must be exactly one record batch"
         raise ApiError(ErrorCode.INVALID_RECORD, text)
+    version = delayed.call.header.api_version
     if version < 7 and len(records) > _CODEC_AT and records[_CODEC_AT] & 7 == _ZSTD:
         text = "zstd requires Produce version 7 or later"
         raise ApiError(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, text)
+    is_transactional = delayed.request.transactional_id is not None
     appended = replica.log.append_as_leader(turn, records, leader.leader_epoch, is_transactional)
-    part.base_offset = appended.base_offset
-    part.log_append_time_ms = appended.log_append_time
-    part.log_start_offset = appended.log_start_offset
-    required = appended.last_offset + 1
+    end_offset = appended.last_offset + 1
     if not appended.is_duplicate:
-        broker.pending_work.on_leader_append(replica, appended.base_offset, required, records)
-    if delayed is None:
-        return
-    if acks == ALL:
-        if required <= replica.log.high_watermark:
-            return
-        queue = leader.waiting_for_commit
+        pending_work = delayed.broker.pending_work
+        pending_work.on_leader_append(replica, appended.base_offset, end_offset, records)
+    if acks == ALL and end_offset > replica.log.high_watermark:
+        leader.waiting_for_commit.add(end_offset, delayed, index)
+        delayed.waiting[index] = appended
+    elif acks == 1 and end_offset > leader.position:
+        leader.waiting_for_write.add(end_offset, delayed, index)
+        delayed.waiting[index] = appended
     else:
-        if required <= leader.position:
-            return
-        queue = leader.waiting_for_write
-    queue.add(required, delayed, len(delayed.parts))
-    delayed.parts.append(part)
-    delayed.open += 1
+        delayed.outcomes[index] = appended
 
 
-def set_error(part: PartitionProduceResponse, code: ErrorCode, message: str | None = None) -> None:
-    part.error_code = code
-    part.base_offset = -1
-    part.log_append_time_ms = -1
-    part.log_start_offset = -1
-    part.error_message = None if message == code.name else message
+def _refusal(code: ErrorCode, message: str | None = None) -> PartitionProduceResponse:
+    message = None if message == code.name else message
+    return PartitionProduceResponse(error_code=code, base_offset=-1, error_message=message)
 
 
-def respond(broker: BrokerContext, call: Call, response: ProduceResponse, turn: Turn) -> None:
-    if call.header.api_version >= 10:
-        _add_current_leaders(broker, call, response)
-    call.respond(turn, response)
+def _build_response(delayed: DelayedProduce) -> ProduceResponse:
+    topics: list[TopicProduceResponse] = []
+    index = 0
+    for topic in delayed.request.topic_data:
+        parts: list[PartitionProduceResponse] = []
+        topics.append(TopicProduceResponse(topic.name, topic.topic_id, partition_responses=parts))
+        for data in topic.partition_data:
+            part = delayed.outcomes[index]
+            if isinstance(part, LogAppendInfo):
+                part = PartitionProduceResponse(
+                    base_offset=part.base_offset,
+                    log_append_time_ms=part.log_append_time,
+                    log_start_offset=part.log_start_offset,
+                )
+            part.index = data.index
+            parts.append(part)
+            index += 1
+    return ProduceResponse(responses=topics)
 
 
 def _add_current_leaders(broker: BrokerContext, call: Call, response: ProduceResponse) -> None:

@@ -8,6 +8,8 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING, Final
 
+from msgspec.structs import replace
+
 from kcluster.basics.partitions import READ_COMMITTED, TopicId, TopicPartition
 from kcluster.wire.apis import APIS
 from kcluster.wire.codec import varint
@@ -47,7 +49,7 @@ class FetchTemplate:
     __slots__ = (
         "_after", "_before", "_fixed_bytes", "_is_flexible", "_layout", "_tail", "head",
         "is_committed", "kind", "leader_epoch", "max_bytes", "middle", "min_bytes", "offset_at",
-        "partition", "request_partition", "rest", "session_at", "topic_id", "view",
+        "partition", "request", "request_partition", "rest", "session_at", "topic_id", "view",
     )  # fmt: skip
 
     def __init__(
@@ -70,7 +72,10 @@ class FetchTemplate:
         self.head = bytes(frame[CLIENT_ID_AT : session_at or offset_at])
         self.session_at = session_at
         self.middle = bytes(frame[session_at + SESSION.size : offset_at]) if session_at else b""
-        self.request_partition = request_partition
+        self.request_partition = replace(request_partition)
+        copied_topic = replace(topic, partitions=[self.request_partition])
+        self.request = replace(request, topics=[copied_topic])
+        """A copy of the request, in which `try_serve` sets the offset of each repetition."""
         self.offset_at = offset_at
         self.rest = bytes(frame[offset_at + OFFSET.size :])
         self.topic_id = TopicId(topic.topic_id)

@@ -8,11 +8,10 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING, Final
 
-from kcluster.basics.partitions import TopicId, TopicPartition
-from kcluster.errors import RemoteProtocolError
+from kcluster.core.broker.apis import produce
+from kcluster.core.log.partition_log import LogAppendInfo
 from kcluster.wire.apis import APIS
-from kcluster.wire.codec import varint
-from kcluster.wire.codec.frame import CLIENT_ID_AT, KIND, SIZE, response_frame
+from kcluster.wire.codec.frame import CLIENT_ID_AT, KIND, SIZE, RequestHeader, response_frame
 from kcluster.wire.codec.message import encode_parts
 from kcluster.wire.messages.produce import (
     PartitionProduceResponse,
@@ -20,10 +19,9 @@ from kcluster.wire.messages.produce import (
     ProduceResponse,
     TopicProduceResponse,
 )
-from kcluster.wire.records.batches import HEADER_BYTES
 
 if TYPE_CHECKING:
-    from kcluster.core.log.partition_log import LogAppendInfo
+    from kcluster.core.turn import Turn
 
 _NUMBERS: Final = struct.Struct(">qqq")
 """Base offset, append time and log start offset, which are next to each other in a response."""
@@ -35,30 +33,32 @@ class ProduceTemplate:
     their records, so they need no decoding and their responses no encoding."""
 
     __slots__ = (
-        "_after", "_before", "_layout", "_size", "head", "is_flexible", "kind", "partition",
-        "size_at", "tail", "timeout_ms", "topic_id", "version",
+        "_after", "_before", "_layout", "_size", "client_id", "data", "head", "head_layout",
+        "is_flexible", "kind", "request", "size_at", "version",
     )  # fmt: skip
 
     def __init__(
-        self, frame: memoryview, size_at: int, tail: bytes, version: int, request: ProduceRequest
+        self, frame: memoryview, size_at: int, header: RequestHeader, request: ProduceRequest
     ) -> None:
         """Build the template from one request. `size_at` is the position of the records' size in
         the frame."""
         [topic] = request.topic_data
         [data] = topic.partition_data
+        version = header.api_version
         self.version = version
+        self.client_id = header.client_id
         self.is_flexible = APIS[ProduceRequest.KEY].is_flexible(version)
         self.kind = bytes(frame[KIND])
         self.head = bytes(frame[CLIENT_ID_AT:size_at])
+        self.head_layout = struct.Struct(f">4si{len(self.head)}s")
+        """Unpacks `kind`, the correlation id and `head` from a frame."""
         self.size_at = size_at
-        self.tail = tail
-        self.topic_id = TopicId(topic.topic_id)
-        self.partition = TopicPartition(topic.name, data.index)
-        """The partition to write to. Its topic name is empty if the client names the topic by its
-        id."""
-        self.timeout_ms = request.timeout_ms
+        self.request = request
+        self.data = data
+        """The only partition of `request`. It has records only until the handler takes them."""
         example = PartitionProduceResponse(data.index, 0, *_EXAMPLE)
-        body = encode_parts(self.build_response(example), version)
+        example_topic = TopicProduceResponse(topic.name, topic.topic_id, [example])
+        body = encode_parts(ProduceResponse(responses=[example_topic]), version)
         response = b"".join(response_frame(ProduceRequest.KEY, version, 0, body))
         numbers_at = response.index(_NUMBERS.pack(*_EXAMPLE))
         self._size = response[: SIZE.size]
@@ -66,42 +66,21 @@ class ProduceTemplate:
         self._after = response[numbers_at + _NUMBERS.size :]
         self._layout = struct.Struct(f">4si{len(self._before)}sqqq{len(self._after)}s")
 
-    def build_response(self, part: PartitionProduceResponse) -> ProduceResponse:
-        topic = TopicProduceResponse(
-            name=self.partition.topic, topic_id=self.topic_id, partition_responses=[part]
-        )
-        return ProduceResponse(responses=[topic])
-
-    def encode_response(self, correlation_id: int, appended: LogAppendInfo) -> bytes:
-        """Encode the whole frame of a successful Produce response from this template."""
-        return self._layout.pack(
+    def respond(self, delayed: produce.DelayedProduce, turn: Turn) -> None:
+        """Send a response from this template, or let `produce.py` encode one with an error."""
+        appended = delayed.outcomes[0]
+        if type(appended) is not LogAppendInfo:
+            produce.respond(delayed, turn)
+            return
+        call = delayed.call
+        frame = self._layout.pack(
             self._size,
-            correlation_id,
+            call.header.correlation_id,
             self._before,
             appended.base_offset,
             appended.log_append_time,
             appended.log_start_offset,
             self._after,
         )
-
-    def records_of(self, frame: memoryview) -> memoryview | None:
-        """Return the records of a request frame that matches this template, or None if it does not
-        match."""
-        start = self.size_at
-        frame_end = len(frame)
-        if frame[CLIENT_ID_AT:start] != self.head or frame[KIND] != self.kind:
-            return None
-        if frame_end - start < HEADER_BYTES:
-            return None
-        if self.is_flexible:
-            try:
-                size, start = varint.read_unsigned(frame, start)
-            except RemoteProtocolError:
-                return None
-            end = start + size - 1
-        else:
-            end = start + 4 + SIZE.unpack_from(frame, start)[0]
-            start += 4
-        if start < end <= frame_end and frame[end:] == self.tail:
-            return frame[start:end]
-        return None
+        call.parts = [frame]
+        delayed.broker.connections.send_ready_responses(turn, call)

@@ -7,7 +7,8 @@ A consumer that is behind sends the same request again and again, and only the o
 correlation id change. Such a request needs no decoding, and its response no encoding. Only requests
 for one partition are served here, and only if there are records to send at once. In every other
 case, `try_serve` returns False without having responded, and `fetch.py` serves the request.
-So the rules for errors and for waiting are in one place.
+So the rules for errors and for waiting are in one place. Both paths do their accounting in
+`record_request` and `record_read` of `fetch.py`.
 
 In a fetch session, the epoch changes too. Such a request is served here only while all other
 partitions of its session are idle.
@@ -17,10 +18,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-import msgspec
+from msgspec.structs import replace
 
 from kcluster.basics.partitions import NO_EPOCH
-from kcluster.core.broker import replica_lookup
+from kcluster.core.broker.apis import fetch
 from kcluster.core.broker.fast_path.fetch_template import (
     EXAMPLE_OFFSET,
     OFFSET,
@@ -63,7 +64,8 @@ def try_serve(broker: BrokerContext, connection: Connection, frame: memoryview, 
             break
     else:
         return False
-    replica = replica_lookup.replica_of(broker.state, template.partition, template.topic_id)
+    name = template.partition.topic or broker.state.image.topic_names.get(template.topic_id)
+    replica = broker.state.replicas.get((name, template.partition.partition))  # type: ignore[call-overload]
     if replica is None or replica.leader is None or replica.offline:
         return False
     if template.leader_epoch not in (NO_EPOCH, replica.leader_epoch):
@@ -71,7 +73,7 @@ def try_serve(broker: BrokerContext, connection: Connection, frame: memoryview, 
     cached = None
     if template.session_at:
         cached = _only_changed_partition(broker, connection, template, frame)
-        if cached is None or cached.name != replica.tp.topic:
+        if cached is None or cached.name != name:
             return False
     log = replica.log
     [offset] = OFFSET.unpack_from(frame, template.offset_at)
@@ -88,21 +90,26 @@ def try_serve(broker: BrokerContext, connection: Connection, frame: memoryview, 
         template.is_committed and log.aborted_transactions(offset, result.next_offset)
     ):
         return False
+    template.request_partition.fetch_offset = offset
+    fetch.record_request(broker, connection, template.request, turn)
     [correlation_id] = SIZE.unpack_from(frame, KIND.stop)
     session_id = 0
     if cached is not None:
         session_id = cached.session.id
         cached.session.advance_epoch(turn.now_ms)
-        cached.request_partition = msgspec.structs.replace(
-            template.request_partition, fetch_offset=offset
-        )
+        cached.request_partition = replace(template.request_partition)
         cached.wake()
         cached.on_sent((log.high_watermark, log.log_start_offset), rotates=True)
     parts = template.encode_response(correlation_id, session_id, numbers, result.spans, result.size)
     turn.reply(connection.number, parts)
-    broker.traffic.count_read(replica.tp.topic, result.size)
-    broker.read_positions.record(
-        connection, replica, result.next_offset, template.is_committed, turn.now_ms
+    fetch.record_read(
+        broker,
+        connection,
+        replica,
+        next_offset=result.next_offset,
+        size=result.size,
+        is_committed=template.is_committed,
+        now_ms=turn.now_ms,
     )
     return True
 

@@ -7,13 +7,21 @@ from typing import Any
 
 import pytest
 
+from kcluster.core.broker.apis.fetch import record_request
 from kcluster.core.broker.fast_path import repeated_fetch
 from kcluster.core.turn import Request
 from kcluster.errors import ErrorCode
+from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.fetch import FetchRequest
+from kcluster.wire.messages.list_offsets import (
+    LATEST,
+    ListOffsetsPartition,
+    ListOffsetsRequest,
+    ListOffsetsTopic,
+)
 from kcluster.wire.records.batches import TRANSACTIONAL
-from tests.support.core.broker.fast_path import check_agreement
+from tests.support.core.broker.fast_path import accounting_of, check_agreement, count_calls
 from tests.support.core.broker.markers import marker
 from tests.support.core.broker.stage import Stage, batch, fetch, fetched, produce, values_of
 from tests.support.seeds import quick_first
@@ -60,7 +68,7 @@ def frames(random: Random, end: int) -> list[tuple[int, bytes]]:
 
 def outcome(seed: int) -> tuple[Any, ...]:
     """What a cluster of three brokers makes of the requests: answers, closed connections, and the
-    bytes that were counted."""
+    counters."""
     random = Random(seed)
     stage = Stage(
         3,
@@ -114,7 +122,7 @@ def outcome(seed: int) -> tuple[Any, ...]:
             leader.hangs_up(random.randint(1, 3))
     stage.wait(100)
     responses = [(reply.connection, reply.parts, reply.mute_ms) for reply in leader.replies]
-    return responses, leader.closed, leader.core.context.traffic.total()
+    return responses, leader.closed, accounting_of(leader)
 
 
 @pytest.mark.extended
@@ -123,6 +131,48 @@ def test_the_short_way_and_the_general_one_agree(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     check_agreement(repeated_fetch, lambda: outcome(seed), 1, monkeypatch)
+
+
+@pytest.mark.parametrize("seed", range(40, 44))
+def test_a_few_seeds_agree_in_the_quick_suite(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    check_agreement(repeated_fetch, lambda: outcome(seed), 1, monkeypatch)
+
+
+@pytest.mark.parametrize("is_tcp", [True, False])
+def test_every_request_is_recorded_once(is_tcp: bool) -> None:
+    """The offsets 0, 1 and 2 find a record, have to wait, and are out of range."""
+    stage = Stage()
+    stage.create([1])
+    stage[1].asks(produce(b"value"), 9, connection=2)
+
+    def send_requests() -> None:
+        for number in range(101):
+            frame = frame_of(fetch(number % 3, max_wait_ms=5), 12, number)
+            if is_tcp:
+                stage[1].run(Request(1, memoryview(frame)))
+            else:
+                stage[1].hears(-10, bus.KafkaRequest(), bytes(frame))
+            stage.wait(5)
+
+    assert count_calls(record_request, send_requests) == 101
+
+
+def test_a_repeated_fetch_that_skips_records_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+    def skip_a_record() -> None:
+        stage = Stage()
+        stage.create([1])
+        leader = stage[1]
+        for _ in range(2):
+            leader.asks(produce(b"value"), 9, connection=2)
+        leader.asks(fetch(0, max_bytes=1), 12)
+        end = ListOffsetsTopic("orders", [ListOffsetsPartition(timestamp=LATEST)])
+        leader.asks(ListOffsetsRequest(replica_id=-1, topics=[end]), 7)
+        leader.asks(produce(b"value"), 9, connection=2)
+        leader.asks(fetch(2, max_bytes=1), 12)
+        _, readers, _ = accounting_of(leader)
+        assert len(readers.skipped) == 1
+
+    check_agreement(repeated_fetch, skip_a_record, 1, monkeypatch)
 
 
 @pytest.mark.parametrize("max_bytes", [0, 1])

@@ -7,12 +7,15 @@ from typing import Any
 
 import pytest
 
+from kcluster.core.broker.apis.produce import handle
 from kcluster.core.broker.fast_path import repeated_produce
 from kcluster.core.turn import Request
 from kcluster.errors import ErrorCode
+from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.produce import ProduceRequest
-from tests.support.core.broker.fast_path import check_agreement
+from kcluster.wire.records.batches import TRANSACTIONAL
+from tests.support.core.broker.fast_path import accounting_of, check_agreement, count_calls
 from tests.support.core.broker.replicating import replicated
 from tests.support.core.broker.stage import TOPIC_ID, Stage, batch, produce, produced
 from tests.support.seeds import quick_first
@@ -29,7 +32,7 @@ def frame_of(request: ProduceRequest, version: int, correlation: int, client: st
 def frames(random: Random) -> list[tuple[int, bytes]]:
     """(connection, frame) of requests of a few clients: mostly alike, some of them damaged."""
     clients = [
-        (connection, random.choice([7, 8, 9, 10, 12, 13]), f"client-{random.randrange(20)}")
+        (connection, random.choice([5, 7, 8, 9, 10, 12, 13]), f"client-{random.randrange(20)}")
         for connection in range(1, 4)
     ]
     sequences = dict.fromkeys(range(1, 4), 0)
@@ -64,7 +67,8 @@ def frames(random: Random) -> list[tuple[int, bytes]]:
 
 
 def outcome(seed: int) -> tuple[Any, ...]:
-    """What a cluster of three brokers makes of the requests: answers, closed connections, log."""
+    """What a cluster of three brokers makes of the requests: answers, closed connections, log,
+    counters."""
     random = Random(seed)
     stage = Stage(3)
     stage.create([1, 2, 3])
@@ -91,7 +95,7 @@ def outcome(seed: int) -> tuple[Any, ...]:
     leader.run(Request(9, memoryview(frame_of(produce(b"too few"), 9, 1, "last"))))
     stage.wait(100)
     responses = [(reply.connection, reply.parts, reply.mute_ms) for reply in leader.replies]
-    return responses, leader.closed, leader.records(), stage[2].records()
+    return responses, leader.closed, leader.records(), stage[2].records(), accounting_of(leader)
 
 
 @pytest.mark.extended
@@ -100,6 +104,53 @@ def test_the_short_way_and_the_general_one_agree(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     check_agreement(repeated_produce, lambda: outcome(seed), 4, monkeypatch)
+
+
+@pytest.mark.parametrize("seed", range(40, 44))
+def test_a_few_seeds_agree_in_the_quick_suite(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    check_agreement(repeated_produce, lambda: outcome(seed), 4, monkeypatch)
+
+
+@pytest.mark.parametrize("kind", ["acks=all", "acks=1", "acks=0", "transaction", "damaged", "bus"])
+def test_every_request_passes_the_handler_once(kind: str) -> None:
+    stage = Stage(transaction_partition_verification_enable="false")
+    stage.create([1])
+    leader = stage[1]
+
+    def send_requests() -> None:
+        for number in range(101):
+            request = produce(b"value", acks={"acks=1": 1, "acks=0": 0}.get(kind, -1))
+            if kind == "transaction":
+                data = batch(
+                    b"value",
+                    attributes=TRANSACTIONAL,
+                    producer_id=7,
+                    producer_epoch=0,
+                    base_sequence=number,
+                )
+                request = produce(data=data)
+                request.transactional_id = "t"
+            elif kind == "damaged" and number:
+                request = produce(data=batch(b"value").replace(b"value", b"other"))
+            frame = frame_of(request, 9, number, "client")
+            if kind == "bus":
+                leader.hears(-10, bus.KafkaRequest(), bytes(frame))
+            else:
+                leader.run(Request(1, memoryview(frame)))
+
+    assert count_calls(handle, send_requests) == 101
+    assert leader.log.log_end_offset == (1 if kind == "damaged" else 101)
+
+
+@pytest.mark.parametrize("repetitions", [0, 1], ids=["general path", "fast path"])
+def test_a_waiting_request_does_not_keep_its_frame(repetitions: int) -> None:
+    stage = replicated([1, 2])
+    for _ in range(1 + repetitions):
+        frame = frame_of(produce(b"value"), 9, 1, "client")
+        stage[1].run(Request(1, memoryview(frame)))
+    waiters = list(stage[1].core.context.deadlines.waiters())
+    records = [waiter.request.topic_data[0].partition_data[0].records for waiter in waiters]  # type: ignore[attr-defined]
+    assert records == [None] * (1 + repetitions)
 
 
 def test_records_that_end_after_their_frame_close_the_connection() -> None:

@@ -2,11 +2,43 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from types import ModuleType
 from typing import Any
 
 import pytest
+
+from kcluster.wire.bus import monitoring
+from tests.support.core.broker.stage import Member
+
+
+def accounting_of(broker: Member) -> list[Any]:
+    """Return all counters of a broker, and what it reports about its clients."""
+    broker.hears(-3, monitoring.DescribeReplicas(1))
+    broker.hears(-3, monitoring.DescribeReaders(2))
+    broker.hears(-3, monitoring.DescribeConnections(3))
+    status, readers, connections = broker.bus_messages[-3:]
+    assert isinstance(status, monitoring.Replicas)
+    assert status.counters is not None
+    return [status.counters, readers, connections]
+
+
+def count_calls(function: Callable[..., Any], work: Callable[[], None]) -> int:
+    """Return how often `work` calls `function`, by whatever reference to it."""
+    count = 0
+
+    def on_event(frame: Any, event: str, argument: object) -> None:
+        nonlocal count
+        count += event == "call" and frame.f_code is function.__code__
+
+    previous = sys.getprofile()
+    sys.setprofile(on_event)
+    try:
+        work()
+    finally:
+        sys.setprofile(previous)
+    return count
 
 
 def check_agreement(
