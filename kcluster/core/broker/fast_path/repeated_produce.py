@@ -40,7 +40,7 @@ Clients with ordinary names send no such requests."""
 FIRST_VERSION: Final = 5
 """Responses have no log start offset before this version."""
 
-_NO_TAGS: Final = b"\0\0\0"
+_NO_TAGS: Final[bytes] = b"\0\0\0"
 """What follows the records in flexible versions: the partition, the topic and the request have no
 tagged fields."""
 
