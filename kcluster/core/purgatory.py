@@ -87,13 +87,13 @@ class Deadlines:
 
     def add(self, turn: Turn, wait_ms: int, waiter: Waiter) -> None:
         """Call `waiter.expire` in `wait_ms`, unless the waiter is removed before."""
-        self._add_to_bucket(turn, turn.now_ms + max(wait_ms, 1), waiter)
+        self._add_to_bucket(turn, turn.now_ms + (wait_ms if wait_ms > 0 else 1), waiter)
         self.count += 1
 
     def _add_to_bucket(self, turn: Turn, deadline_ms: int, waiter: Waiter) -> None:
         """Round the waiter's deadline down by a small fraction of its wait, and put the waiter into
         the bucket of that time. All waiters of a bucket share one timer."""
-        shift = max((deadline_ms - turn.now_ms).bit_length() - _BUCKET_BITS, 0)
+        shift = ((deadline_ms - turn.now_ms) >> _BUCKET_BITS).bit_length()
         due_ms = (deadline_ms >> shift) << shift
         bucket = self._buckets.get(due_ms)
         if bucket is None:
