@@ -30,7 +30,6 @@ from kcluster.client.consumer_base import LOOP_RECORDS, POLL_MS
 from kcluster.client.generated.async_admin import AsyncAdminMethods
 from kcluster.client.generated.async_consumer import AsyncConsumerMethods
 from kcluster.client.generated.async_producer import AsyncProducerMethods
-from kcluster.client.overrides import flush_for_block, poll_for_loop
 from kcluster.client.producer_base import CLOSE_S, check_partition_and_timestamp, convert_record
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import (
@@ -52,6 +51,7 @@ from kcluster.client_core.argument_types import (
 )
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.client_core.producer import Delivery
+from kcluster.old_names.overrides import flush_for_block, poll_for_loop
 from kcluster.old_names.renamed import OldAdminAliases, OldConsumerAliases
 from kcluster.wire.codec.message import Message
 

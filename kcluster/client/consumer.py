@@ -20,10 +20,10 @@ from contextlib import contextmanager
 from kcluster.client.consumer_base import LOOP_RECORDS, POLL_MS
 from kcluster.client.consumer_base import Callback as Callback  # noqa: PLC0414 - its old path
 from kcluster.client.generated.consumer import ConsumerMethods
-from kcluster.client.overrides import poll_for_loop
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import defers_interrupts
 from kcluster.client_core.consumer_types import ConsumerRecord
+from kcluster.old_names.overrides import poll_for_loop
 from kcluster.old_names.renamed import OldConsumerAliases
 
 

@@ -27,7 +27,6 @@ from kcluster.basics import clock
 from kcluster.basics.forks import HERE, used_after_fork_error
 from kcluster.basics.partitions import NO_LEADER
 from kcluster.client.generated.producer import ProducerMethods
-from kcluster.client.overrides import flush_for_block, flush_for_close
 from kcluster.client.producer_base import (
     CLOSE_S,
     ProducerBase,
@@ -53,6 +52,7 @@ from kcluster.client_core.producer_partitions import (
 )
 from kcluster.client_core.topic_view import TopicView
 from kcluster.errors import ApiError, ArgumentError
+from kcluster.old_names.overrides import flush_for_block, flush_for_close
 
 if TYPE_CHECKING:
     from kcluster.client.consumer import Consumer

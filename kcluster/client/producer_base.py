@@ -14,7 +14,6 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import pluralize
 from kcluster.client.argument_checks import INT64_MAX, ArgumentChecker, checks_arguments
 from kcluster.client.notes import log_note
-from kcluster.client.overrides import OverridableMethod
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import defers_interrupts, run_user_callbacks
 from kcluster.client.runners.runner import CALLBACKS, CallTimeout, ClientRunner, Deadline, Waiting
@@ -37,6 +36,7 @@ from kcluster.client_core.producer import (
     ProducerSettings,
 )
 from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput
+from kcluster.old_names.overrides import OverridableMethod
 from kcluster.old_names.renamed import OldProducerArgumentNames
 from kcluster.wire.records.compression import Compression
 

@@ -4,6 +4,7 @@ tests/released_names.txt lists them all.
     renamed         the old names of classes, methods and arguments
     moved_modules   the old paths of modules
     cluster_wording the old attribute `Cluster.wording`
+    overrides       calls a `flush` or `poll` that a program has overridden with an old signature
 
 Each process imports this file, so it loads nothing else until a program uses an old path.
 """

@@ -53,7 +53,7 @@ class ClientRunner(ProcessBound, OldForkAliases):
     """The client's state machine, a `ClientStateMachine`. If it has a method `unsupported`, that
     method is called with each request that a broker does not support."""
     _own_calls = 0
-    """How often the client's own `flush` or `poll` has begun. See `client/overrides.py`."""
+    """How often the client's own `flush` or `poll` has begun. See `old_names/overrides.py`."""
 
     def __init__(
         self,

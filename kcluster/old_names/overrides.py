@@ -10,15 +10,16 @@ from __future__ import annotations
 import inspect
 import re
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
-
-if TYPE_CHECKING:
-    from kcluster.client.runners.runner import ClientRunner
+from typing import Any, Final, NamedTuple, Protocol, cast
 
 WRONG_CALL: Final = re.compile(
     r"(positional|keyword|keyword-only|required) argument|multiple values for|^(flush|poll) "
 )
 """Matches the TypeError with which Python, a mock or the client's own method refuses a call."""
+
+
+class CountingClient(Protocol):
+    _own_calls: int
 
 
 class Call(NamedTuple):
@@ -47,7 +48,7 @@ def _may_hide_signature(method: Callable[..., object]) -> bool:
 class OverridableMethod:
     """A method of a client, with the calls that it may accept. The preferred call comes first."""
 
-    def __init__(self, client: ClientRunner, name: str, calls: list[Call]) -> None:
+    def __init__(self, client: CountingClient, name: str, calls: list[Call]) -> None:
         self._client = client
         self._name = name
         self._own_calls_before = client._own_calls
@@ -108,12 +109,12 @@ class OverridableMethod:
         del self._calls[0]
 
 
-def flush_for_block(producer: ClientRunner, timeout: float) -> OverridableMethod:
+def flush_for_block(producer: CountingClient, timeout: float) -> OverridableMethod:
     """Return `flush` for the end of a `with` block, where an override keeps its default timeout."""
     return OverridableMethod(producer, "flush", [Call((), {}), *_calls_with_timeout(timeout)])
 
 
-def flush_for_close(producer: ClientRunner, timeout: float) -> OverridableMethod:
+def flush_for_close(producer: CountingClient, timeout: float) -> OverridableMethod:
     """Return `flush` for `close`, which passes its timeout on if the override takes one."""
     return OverridableMethod(producer, "flush", [*_calls_with_timeout(timeout), Call((), {})])
 
@@ -123,7 +124,7 @@ def _calls_with_timeout(timeout: float) -> list[Call]:
 
 
 def poll_for_loop(
-    consumer: ClientRunner, timeout_ms: int, max_records: int, **options: bool
+    consumer: CountingClient, timeout_ms: int, max_records: int, **options: bool
 ) -> OverridableMethod:
     """Return `poll` for a loop over a consumer.
 
