@@ -13,6 +13,8 @@ from itertools import zip_longest
 import pytest
 
 from kcluster.cli.framework import parameters
+from kcluster.core.traces import leaf_classes
+from kcluster.observe.event_traces import SupervisorTrace
 from tests.support.cli import parsing
 from tests.support.pages import DOCS, GENERATED, ROOT, blocks
 from tests.support.reference import commands, events, markdown, metrics, python_api
@@ -64,8 +66,8 @@ def test_each_command_has_its_options_or_a_link_to_them() -> None:
 
 def test_the_events_of_the_supervisor_are_those_that_it_records() -> None:
     code = "".join(path.read_text() for path in ROOT.glob("kcluster/processes/supervisor/*.py"))
-    recorded = re.findall(r'(?:record\w*|faults\.end\w*|self\.end)\([^()]*?"([A-Z][a-z]\w+)"', code)
-    assert set(recorded) == {kind for kinds in events.OF_SUPERVISOR.values() for kind in kinds}
+    for cls in leaf_classes(SupervisorTrace):
+        assert re.search(rf"(\be\.|[( ]){cls.__name__}[(,]", code), cls
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ They are stored and sent by the names of their classes and fields, so these must
 
 # Annotations are not postponed here: msgspec would compile each of them when a process starts.
 from collections.abc import Sequence
-from typing import Final, Self
+from typing import Any, Final, Self, TypeVar, Union
 
 import msgspec
 
@@ -636,71 +636,25 @@ class TransactionsEnded(Trace, frozen=True):
     aborted: int
 
 
-AnyTrace = (
-    BecameLeader
-    | FirstCommitted
-    | BecameFollower
-    | FellBehind
-    | IsrShrunk
-    | IsrExpanded
-    | IsrRefused
-    | Elected
-    | ReassignmentStarted
-    | ReassignmentCompleted
-    | ReassignmentCancelled
-    | ReplicaMovedAway
-    | BrokerFenced
-    | BrokerUnfenced
-    | BrokerRegistered
-    | Truncated
-    | SegmentRolled
-    | SegmentDeleted
-    | LogCompacted
-    | LogRecovered
-    | LogOffline
-    | TopicCreated
-    | TopicDeleted
-    | BrokerStalled
-    | Warned
-    | GroupsLoaded
-    | GroupRebalancing
-    | GroupGeneration
-    | GroupStable
-    | GroupEpoch
-    | GroupAssigned
-    | GroupConverted
-    | GroupDeleted
-    | OffsetsExpired
-    | TransactionTimedOut
-    | ProducerFenced
-    | ClockAdvanced
-    | PartitionsAdded
-    | ReadingBegun
-    | TransactionCommitted
-    | TransactionAborted
-    | TransactionsEnded
-    | SignInFailed
-    | Denied
-    | MemberChanged
-    | PartitionsMoved
-    | GroupSettled
-    | ShareGroupChanged
-    | RecordsReturned
-    | DeadLettersWritten
-    | LogReset
-    | RequestRefused
-    | LogBehind
-)
+T = TypeVar("T")
+
+
+def leaf_classes(base: type[T]) -> list[type[T]]:
+    """Return the classes below `base` that have no subclass. Each of them is a kind of event."""
+    return [leaf for cls in base.__subclasses__() for leaf in leaf_classes(cls) or [cls]]
+
+
+AnyTrace: Final[Any] = Union[*leaf_classes(Trace)]
 """All trace classes, for decoding."""
 
 _encoder: Final = msgspec.msgpack.Encoder()
-_decoder: Final = msgspec.msgpack.Decoder(list[AnyTrace])
+_decoder: Final[msgspec.msgpack.Decoder[list[Trace]]] = msgspec.msgpack.Decoder(list[AnyTrace])
 
 
 def encode(traces: Sequence[Trace]) -> bytes:
     return _encoder.encode(list(traces))
 
 
-def decode(data: bytes | bytearray | memoryview) -> list[AnyTrace]:
+def decode(data: bytes | bytearray | memoryview) -> list[Trace]:
     """Decode a list of traces. Raises msgspec.DecodeError if `data` is not one."""
     return _decoder.decode(data)

@@ -17,7 +17,7 @@ metrics_server     serves these metrics over HTTP
 failover           kills brokers, and follows what that causes
 recovery_deadline  decides how long to wait for a cluster that recovers
 local_time         the times of events, for users
-event_traces       events as structs with typed fields
+event_traces       the traces of the supervisor; reads all events back as traces
 failover_timeline  the steps of a failover, from events
 outages            what each fault did, from events
 down_processes     which processes serve nobody, from events

@@ -1,86 +1,121 @@
-"""Reads events back as structs, so that code can match on classes with typed fields. No I/O.
+"""Declares the traces of the supervisor, and reads the events of all processes back. No I/O.
 
     trace --> event_recorder.py --> ClusterEvent with `fields` --> `trace_of` --> trace
 
-The events of server processes have their classes in `kcluster/core/traces.py`. The classes of the
-supervisor's events are here. Each class has the name of its event, and the names of its `fields`.
+The traces of server processes are in `kcluster/core/traces.py`. Journals store the names of all
+these classes and of their fields, so the names must not change.
 """
 
-from __future__ import annotations
-
-from typing import Final, TypeVar, get_args
+# Annotations are not postponed here: msgspec would compile each of them when a process starts.
+from typing import ClassVar, Final, TypeVar
 
 import msgspec
 
 from kcluster.basics.partitions import parse_partition_name
-from kcluster.core.traces import AnyTrace, Trace, WarningKind
+from kcluster.core.traces import Trace, WarningKind, leaf_classes
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.faults import FaultKind
 
 
-class SupervisorTrace(msgspec.Struct, frozen=True):
-    """Something that the supervisor did or saw. `ClusterEvent.broker` names the process."""
+class SupervisorTrace(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Something that the supervisor did or saw. `ClusterEvent.broker` names the process.
+
+    The journal omits a field that has its default, and always stores a field without a default."""
+
+    event_type: ClassVar[str] = "process"
+
+
+class ChaosTrace(SupervisorTrace, frozen=True):
+    event_type: ClassVar[str] = "chaos"
 
 
 class Started(SupervisorTrace, frozen=True):
-    """A process was created."""
+    """A broker or the coordinator was started."""
 
 
 class Ready(SupervisorTrace, frozen=True):
-    """A process has begun to serve."""
-
-
-class Asked(SupervisorTrace, frozen=True):
-    """A command has asked a process to stop."""
-
-    is_repair: bool = False
-    """Whether the end of a fault restarts the broker, because its logs have failed."""
-
-
-class Signalled(SupervisorTrace, frozen=True):
-    """`kill-broker` has sent a signal to a process."""
-
-    signal: str
-    power_loss: bool = False
+    """A broker or the coordinator is ready."""
 
 
 class Died(SupervisorTrace, frozen=True):
-    how: str = ""
+    """A broker or the coordinator ended."""
+
+    how: str
     """Such as "SIGKILL by command"."""
-    reason: str = ""
+    reason: str
     """Why the process has failed; empty if that is not known."""
-    is_commanded: bool = False
+    is_commanded: bool
     """Whether the supervisor has ended the process, because a command required that."""
     is_silent: bool = False
     """Whether the other processes were not told."""
-
-
-class PowerLost(SupervisorTrace, frozen=True):
-    """The unsynced data of a killed process were removed."""
-
-
-class Paused(SupervisorTrace, frozen=True):
-    """A process has received SIGSTOP."""
-
-    is_for_kill: bool = False
-    """Whether `kill-broker --pause-followers` has paused it."""
-
-
-class Resumed(SupervisorTrace, frozen=True):
-    """A paused process has received SIGCONT."""
 
 
 class Removed(SupervisorTrace, frozen=True):
     """A broker was removed from the cluster."""
 
 
-class FaultSet(SupervisorTrace, frozen=True):
+class Restored(SupervisorTrace, frozen=True):
+    """A snapshot was restored."""
+
+
+class RegistryStarted(SupervisorTrace, frozen=True):
+    """The schema registry was started."""
+
+
+class RegistryReady(SupervisorTrace, frozen=True):
+    """The schema registry is ready."""
+
+
+class RegistryDied(SupervisorTrace, frozen=True):
+    """The schema registry ended."""
+
+    how: str
+    reason: str
+
+
+class Signalled(ChaosTrace, frozen=True):
+    """A command sent a signal to a process, as `kill-broker` does."""
+
+    signal: str
+    power_loss: bool = False
+
+
+class Asked(ChaosTrace, frozen=True):
+    """A command asked a process to stop."""
+
+    is_repair: bool = False
+    """Whether the end of a fault restarts the broker, because its logs have failed."""
+
+
+class Paused(ChaosTrace, frozen=True):
+    """A process was suspended with SIGSTOP."""
+
+    for_ms: int
+    """After how long the process is resumed; 0 if the pause has no time limit."""
+    is_for_kill: bool = False
+    """Whether `kill-broker --pause-followers` has paused it."""
+
+
+class Resumed(ChaosTrace, frozen=True):
+    """A suspended process got SIGCONT."""
+
+
+class PowerLost(ChaosTrace, frozen=True):
+    """A power loss was imitated: the unsynced data of a killed process were removed."""
+
+
+class FaultTrace(ChaosTrace, frozen=True):
     fault: int
     """The number of the fault."""
     kind: FaultKind
     target: str
     effect: str
-    is_slow_disk: bool = False
+
+
+class FaultSet(FaultTrace, frozen=True):
+    """A fault began."""
+
+    is_slow_disk: bool
     """Whether the fault delays the writes of a disk."""
 
     @property
@@ -89,20 +124,16 @@ class FaultSet(SupervisorTrace, frozen=True):
         return f"{self.kind} {self.target} {self.effect}"
 
 
-class FaultHealed(SupervisorTrace, frozen=True):
-    """A command has ended a fault."""
-
-    fault: int
+class FaultHealed(FaultTrace, frozen=True):
+    """A fault was healed."""
 
 
-class FaultEnded(SupervisorTrace, frozen=True):
-    """A fault has ended without a command, for example because its duration has expired."""
-
-    fault: int
+class FaultEnded(FaultTrace, frozen=True):
+    """A fault ended in another way, for example with the cluster."""
 
 
 CLASSES: Final[dict[str, type[Trace | SupervisorTrace]]] = {
-    cls.__name__: cls for cls in (*get_args(AnyTrace), *SupervisorTrace.__subclasses__())
+    cls.__name__: cls for cls in (*leaf_classes(Trace), *leaf_classes(SupervisorTrace))
 }
 
 T = TypeVar("T", bound=Trace | SupervisorTrace)

@@ -7,9 +7,8 @@ from msgspec.structs import replace
 
 from kcluster.core import traces as t
 from kcluster.observe.event_traces import trace_of
-from kcluster.processes.supervisor.event_recorder import Fields
 from kcluster.wire.bus.events import ClusterEvent, from_journal_line, to_journal_line
-from tests.support.observe.fake_journal import FakeJournal
+from tests.support.observe.fake_journal import FakeJournal, Fields
 
 ELECTED = t.Elected(
     topic="orders", partition=2, before=1, leader=3, leader_epoch=5, source="isr", cause="died"
@@ -52,8 +51,8 @@ def test_an_unknown_event_and_one_whose_fields_do_not_fit_have_no_trace() -> Non
 def test_the_text_of_an_event_counts_only_if_its_release_did_not_write_the_field(
     name: str, fields: dict[str, str], flag: str, value: bool
 ) -> None:
-    fault: Fields = {"fault": 1, "kind": "disk", "target": "2"}
-    earlier = replace(stored(ELECTED), event=name, fields={**fault, **fields})
+    others: Fields = {"fault": 1, "kind": "disk", "target": "2", "reason": ""}
+    earlier = replace(stored(ELECTED), event=name, fields={**others, **fields})
     assert getattr(trace_of(earlier), flag) is value
     newer = replace(earlier, fields={**earlier.fields, flag: not value})
     assert getattr(trace_of(newer), flag) is not value

@@ -19,11 +19,11 @@ from kcluster.basics.clock import monotonic_ms
 from kcluster.basics.process_ids import COORDINATOR, REGISTRY, bus_address_of_id, process_name
 from kcluster.basics.wording import broker_names, format_duration
 from kcluster.errors import InvalidInput, NotFound, NotRunning, UsageError
+from kcluster.observe import event_traces as e
 from kcluster.observe.files.partition_names import stored_partitions
 from kcluster.processes.servers.server import FAULT_INJECTION, allows_disk_faults
 from kcluster.processes.servers.shutdown_marker import has_ended_uncleanly
 from kcluster.processes.supervisor.advance_clock import ClockCommands
-from kcluster.processes.supervisor.event_recorder import Fields
 from kcluster.processes.supervisor.installation import InstallationWatch
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.snapshots import SnapshotCommands
@@ -223,7 +223,7 @@ class CommandHandler:
             await asyncio.sleep(command.paused_ms / 1000)
             return await self._signal_processes(command)
         finally:
-            supervisor.faults.end([fault.number], "FaultEnded", "ended with the kill")
+            supervisor.faults.end([fault.number], e.FaultEnded, "ended with the kill")
             for process in paused:
                 self._resume_if_paused(process)
 
@@ -242,18 +242,8 @@ class CommandHandler:
             events.append(_process_event("signalled", process))
             supervisor.signal(process, command.signal)
             name = signal.Signals(command.signal).name
-            at_ns = events[-1].monotonic_ns
-            fields: Fields = {"signal": name}
-            if command.loses_power:
-                fields["power_loss"] = True
-            supervisor.record_event(
-                type="chaos",
-                event="Signalled",
-                text=f"{name} sent",
-                process=process,
-                at_ns=at_ns,
-                fields=fields,
-            )
+            signalled = e.Signalled(signal=name, power_loss=command.loses_power)
+            supervisor.record_event(signalled, f"{name} sent", process, events[-1].monotonic_ns)
             if is_deadly and command.signal != signal.SIGKILL:
                 self._resume_if_paused(process)  # A paused process handles no other signal.
         if not is_deadly:
@@ -328,8 +318,7 @@ class CommandHandler:
         waiters = self._supervisor.waiters
         return await waiters.wait_for_all(processes, lambda p: not p.is_stopping, deadline)
 
-    async def _stop_processes(self, command: c.Stop, fields: Fields | None = None) -> c.Done:
-        """Stop processes. `fields` are added to the event about each of them."""
+    async def _stop_processes(self, command: c.Stop, *, is_repair: bool = False) -> c.Done:
         supervisor = self._supervisor
         events = []
         processes = [supervisor.processes[id] for id in command.ids]
@@ -342,7 +331,7 @@ class CommandHandler:
             self._resume_if_paused(process)
             events.append(_process_event("asked", process))
             # The event comes first: `kcluster why` looks for the cause before its effects.
-            supervisor.record_event("chaos", "Asked", "stop requested", process, fields=fields)
+            supervisor.record_event(e.Asked(is_repair=is_repair), "stop requested", process)
             supervisor.request_stop(process, controlled=True)
         killed = []
         if await self._await_exits(alive, monotonic_ms() + command.timeout_ms):
@@ -413,7 +402,7 @@ class CommandHandler:
             hint = self._command_hint("fault ls")
             raise NotFound(f"there is no fault {unknown[0]}", why, hint)
         numbers = command.numbers or [fault.number for fault in faults.active_faults]
-        healed = faults.end(numbers, "FaultHealed", how)
+        healed = faults.end(numbers, e.FaultHealed, how)
         await faults.await_confirmation()
         processes = supervisor.processes.values()
         is_all = not command.numbers
@@ -437,7 +426,7 @@ class CommandHandler:
             for broker in can_start
             if broker.has_stopped_logs and broker.state == "running"
         ]
-        stop = await self._stop_processes(c.Stop(stopped, command.timeout_ms), {"is_repair": True})
+        stop = await self._stop_processes(c.Stop(stopped, command.timeout_ms), is_repair=True)
         stopped += [process.id for process in failed if process in can_start]
         if stopped:
             await self._start_processes(c.Start(stopped, command.timeout_ms))

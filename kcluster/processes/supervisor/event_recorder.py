@@ -12,6 +12,8 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Callable, Sequence
 
+import msgspec
+
 from kcluster.basics.partitions import NO_LEADER
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
 from kcluster.basics.wording import format_duration, pluralize, printable
@@ -25,6 +27,7 @@ from kcluster.core.group_event_texts import (
     describe_unread_time,
     format_offset_range,
 )
+from kcluster.observe.event_traces import SupervisorTrace
 from kcluster.wire.bus.events import (
     ClusterEvent,
     describe_log_behind,
@@ -34,8 +37,6 @@ from kcluster.wire.bus.events import (
     format_replicas,
 )
 from kcluster.wire.bus.monitoring import refusal_key
-
-Fields = dict[str, str | int | bool | list[int]]
 
 CONTROLLER_DECISIONS = (t.IsrShrunk, t.IsrExpanded, t.IsrRefused)
 """The controller traces these when it decides. Leaders trace them again when they learn of the
@@ -85,15 +86,13 @@ class EventRecorder:
 
     def add_supervisor_event(
         self,
-        type: str,
-        event: str,
+        trace: SupervisorTrace,
         text: str,
         *,
         broker: int,
         incarnation: int,
         at_ms: int,
         monotonic_ns: int,
-        fields: Fields | None = None,
     ) -> None:
         """Record something that the supervisor itself did or saw."""
         action = ClusterEvent(
@@ -102,11 +101,11 @@ class EventRecorder:
             monotonic_ns=monotonic_ns,
             process=SUPERVISOR,
             incarnation=incarnation,
-            type=type,
-            event=event,
+            type=trace.event_type,
+            event=trace.__class__.__name__,
             text=text,
             broker=broker,
-            fields=fields or {},
+            fields=msgspec.to_builtins(trace),
         )
         self._publish_events([action])
 
@@ -133,7 +132,7 @@ class EventRecorder:
             if described is None:
                 continue
             type, text = described
-            fields = {name: getattr(trace, name) for name in trace.__struct_fields__}
+            fields = msgspec.structs.asdict(trace)
             topic = str(fields.pop("topic", ""))
             partition = fields.pop("partition", -1)
             if not topic:

@@ -19,7 +19,7 @@ import msgspec
 from kcluster.basics.clock import monotonic_ms, wall_ms
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.errors import NotFound, UsageError
-from kcluster.processes.supervisor.event_recorder import Fields
+from kcluster.observe.event_traces import FaultEnded, FaultHealed, FaultSet, FaultTrace
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.waiting import ProcessWaiters
 from kcluster.wire.bus.control import Done
@@ -59,8 +59,7 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
     processes: Mapping[int, ServerProcess]
     waiters: ProcessWaiters
     send_to: Callable[[Iterable[int], SetFaults], None]
-    record: Callable[[str, str, Fields], None]
-    """Gets the kind, the text and the fields of each event."""
+    record_event: Callable[[FaultTrace, str], None]
     loop: asyncio.AbstractEventLoop
     on_over: Callable[[int], None] = lambda number: None
     """Called when the time of a fault is over, to heal it."""
@@ -120,9 +119,14 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
             brokers=sorted(set(fault.process_ids) - {COORDINATOR}) if fault.process_ids else None,
         )
         until = "" if for_ms is None else f", for {for_ms / 1000:g} s"
-        is_slow_disk = isinstance(fault, DiskFault) and fault.delay_ms > 0
-        fields = _event_fields(active_fault) | {"is_slow_disk": is_slow_disk}
-        self.record("FaultSet", active_fault.text + until, fields)
+        trace = FaultSet(
+            fault=number,
+            kind=active_fault.kind,
+            target=active_fault.target,
+            effect=active_fault.effect,
+            is_slow_disk=isinstance(fault, DiskFault) and fault.delay_ms > 0,
+        )
+        self.record_event(trace, active_fault.text + until)
         timer = None
         if for_ms is not None:
             timer = self.loop.call_later(for_ms / 1000, lambda: self.on_over(number))
@@ -130,26 +134,28 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
         self.send_changed_faults()
         return active_fault
 
-    def end(self, numbers: Iterable[int], event: str, reason: str) -> list[TrackedFault]:
+    def end(
+        self, numbers: Iterable[int], event: type[FaultHealed | FaultEnded], reason: str
+    ) -> list[TrackedFault]:
         """End faults, and return the faults among `numbers` that were active.
 
-        `event` is FaultHealed or FaultEnded, and `reason` says why it ends."""
+        `reason` says in the text of each event why the fault ends."""
         ended = [self._active.pop(number) for number in numbers if number in self._active]
         for tracked in ended:
-            self._ended[tracked.active_fault.number] = tracked
+            fault = tracked.active_fault
+            self._ended[fault.number] = tracked
             if len(self._ended) > ENDED_MAX:
                 del self._ended[next(iter(self._ended))]
             if tracked.timer is not None:
                 tracked.timer.cancel()
-            self.record(
-                event, f"{reason}: {tracked.active_fault.text}", _event_fields(tracked.active_fault)
-            )
+            trace = event(fault.number, kind=fault.kind, target=fault.target, effect=fault.effect)
+            self.record_event(trace, f"{reason}: {fault.text}")
         if ended:
             self.ended_ms = wall_ms()
             self.send_changed_faults()
         return ended
 
-    def end_all(self, event: str, reason: str) -> list[TrackedFault]:
+    def end_all(self, event: type[FaultHealed | FaultEnded], reason: str) -> list[TrackedFault]:
         return self.end(list(self._active), event, reason)
 
     def count_hits(self, report: FaultStruck) -> None:
@@ -165,7 +171,7 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
         tracked.active_fault = msgspec.structs.replace(active_fault, struck=struck, client_ids=ids)
         tracked.finished += report.finished
         if 0 < tracked.fault.times <= tracked.finished:
-            self.end([report.number], "FaultEnded", "ended, because no more requests were to fail")
+            self.end([report.number], FaultEnded, "ended, because no more requests were to fail")
 
     def describe(self, number: int) -> Done:
         """Return the state of an active or recently ended fault.
@@ -197,12 +203,3 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
             lambda p: p.state != "running" or p.faults is None or p.faults_set >= p.faults.revision,
             monotonic_ms() + CONFIRM_MS,
         )
-
-
-def _event_fields(fault: ActiveFault) -> Fields:
-    return {
-        "fault": fault.number,
-        "kind": fault.kind,
-        "target": fault.target,
-        "effect": fault.effect,
-    }

@@ -22,10 +22,10 @@ from typing import Final, Protocol
 
 from kcluster.basics.clock import monotonic_ms, wall_ms
 from kcluster.basics.process_ids import REGISTRY
+from kcluster.observe import event_traces as e
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.servers.server import ServerArguments
 from kcluster.processes.supervisor.compactors import EXIT_NOT_STARTED
-from kcluster.processes.supervisor.event_recorder import Fields
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.spawner import Spawner
 from kcluster.processes.supervisor.waiting import ProcessWaiters
@@ -47,7 +47,7 @@ class SupervisorProtocol(Protocol):
     def signal(self, process: ServerProcess, number: int) -> None: ...
     def start_task(self, work: Coroutine[object, object, None]) -> None: ...
     def log(self, text: str) -> None: ...
-    def record_event(self, type: str, event: str, text: str, *, fields: Fields) -> None: ...
+    def record_event(self, trace: e.SupervisorTrace, text: str) -> None: ...
 
 
 class RegistryProcess:
@@ -112,7 +112,7 @@ class RegistryProcess:
                 listeners = workdir.registry_port.listen(workdir.cluster)
                 arguments = self._supervisor.server_arguments(process, path)
                 process.pid = await self._spawner.spawn(ENTRY, arguments, exit_status.set_result)
-                self._record_event("RegistryStarted", f"started, pid {process.pid}")
+                self._record_event(e.RegistryStarted(), f"started, pid {process.pid}")
                 socket_task = self._loop.create_task(
                     self._pass_sockets_and_await_ready(inbox, listeners)
                 )
@@ -141,7 +141,7 @@ class RegistryProcess:
                     self.process.was_ready = True
                     self.process.set_state("running", wall_ms())
                     url = self._workdir.cluster.registry_url
-                    self._record_event("RegistryReady", f"ready at {url}")
+                    self._record_event(e.RegistryReady(), f"ready at {url}")
                     self._supervisor.on_ready(self.process)
 
     def _on_process_exit(self, status: int) -> None:
@@ -153,7 +153,7 @@ class RegistryProcess:
             process.last_end = "stopped by command"
         text = f"ended: {process.failure or process.last_end}"
         supervisor.log(f"registry {text}")
-        self._record_event("RegistryDied", text, how=process.last_end, reason=process.failure)
+        self._record_event(e.RegistryDied(how=process.last_end, reason=process.failure), text)
         if process.state == "starting":  # a fork may have caused the crash
             self._spawner.may_fork = False
             self._launch()
@@ -162,6 +162,6 @@ class RegistryProcess:
         elif not process.commanded_end:
             self._workdir.registry_port.stop_listening()  # nobody would handle waiting requests
 
-    def _record_event(self, event: str, text: str, **fields: str) -> None:
-        self._supervisor.record_event("process", event, text, fields={**fields})
+    def _record_event(self, trace: e.SupervisorTrace, text: str) -> None:
+        self._supervisor.record_event(trace, text)
         self._supervisor.waiters.notify_change(REGISTRY)

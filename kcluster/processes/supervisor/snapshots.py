@@ -22,6 +22,7 @@ from kcluster.basics.clock import monotonic_ms, wall_ms
 from kcluster.basics.process_ids import COORDINATOR, process_name
 from kcluster.basics.wording import format_duration
 from kcluster.errors import CorruptLogError, NotRunning, TimedOut, UsageError
+from kcluster.observe.event_traces import FaultEnded, Restored
 from kcluster.processes.datadir import snapshot_files as files
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.supervisor_client.process_commands import process_names
@@ -189,9 +190,9 @@ class SnapshotCommands:
         ended = [id for id, process in supervisor.processes.items() if not process.is_active]
         try:
             supervisor.phase = "starting"  # so that no process is restarted
-            supervisor.faults.end_all("FaultEnded", "ended, because a snapshot is restored")
+            supervisor.faults.end_all(FaultEnded, "ended, because a snapshot is restored")
             text = f"restores the cluster from snapshot {name}"
-            supervisor.record_event("process", "Restored", text, supervisor.processes[COORDINATOR])
+            supervisor.record_event(Restored(), text, supervisor.processes[COORDINATOR])
             await self._kill_all_processes()
             files.commit_restore(directory)
             supervisor.recorder.possible_losses.clear()

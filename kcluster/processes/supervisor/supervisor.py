@@ -37,13 +37,14 @@ from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR, process_name
 from kcluster.basics.wording import format_duration, pluralize
 from kcluster.core import traces
 from kcluster.core.turn import Event, MessageReceived, OutgoingMessage
+from kcluster.observe import event_traces as e
 from kcluster.processes.datadir.journal import Journal
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.network.listeners import broker_binds
 from kcluster.processes.servers.server import ServerArguments
 from kcluster.processes.servers.zygote import ENTRIES
 from kcluster.processes.supervisor.compactors import EXIT_NOT_STARTED, CompactorPool
-from kcluster.processes.supervisor.event_recorder import EventRecorder, Fields
+from kcluster.processes.supervisor.event_recorder import EventRecorder
 from kcluster.processes.supervisor.faults import FaultRegistry
 from kcluster.processes.supervisor.metadata_requests import MetadataRequests
 from kcluster.processes.supervisor.registry_process import RegistryProcess
@@ -126,9 +127,7 @@ class Supervisor:
             processes=self.processes,
             waiters=self.waiters,
             send_to=self.send,
-            record=lambda event, text, fields: self.record_event(
-                "chaos", event, text, fields=fields
-            ),
+            record_event=self.record_event,
             loop=loop,
         )
         self._tasks: set[asyncio.Task[None]] = set()
@@ -167,7 +166,7 @@ class Supervisor:
             await self.wait_for_exit(self.processes)
             return []
         self.phase = "stopping"
-        self.faults.end_all("FaultEnded", "ended, because the cluster is being stopped")
+        self.faults.end_all(e.FaultEnded, "ended, because the cluster is being stopped")
         for handle in (*self._restarts.values(), *self._resumes.values()):
             handle.cancel()
         self._restarts.clear()
@@ -228,7 +227,7 @@ class Supervisor:
             process.failure = f"no process can be created: {error.strerror}"
             on_exit(EXIT_NOT_STARTED << 8)
             return
-        self.record_event("process", "Started", f"started, pid {process.pid}", process)
+        self.record_event(e.Started(), f"started, pid {process.pid}", process)
         if self.phase == "stopping" or process.commanded_end:
             # A command to stop came while the process was being forked, and could not signal it.
             process.commanded_end = process.commanded_end or "stopped"
@@ -241,7 +240,7 @@ class Supervisor:
 
     def _record_ready(self, process: ServerProcess) -> None:
         """Record that the process is ready, once it has sent `Ready` and its pid is known."""
-        self.record_event("process", "Ready", "ready", process)
+        self.record_event(e.Ready(), "ready", process)
         self.on_ready(process)
         self.waiters.notify_change(process.id)
 
@@ -300,20 +299,16 @@ class Supervisor:
         reason = f" ({process.failure})" if process.failure else ""
         self.log(f"{process_name(process.id)} ended: {process.last_end}{reason}")
         text = f"ended: {process.last_end}{reason}"
-        fields: Fields = {"how": process.last_end, "reason": process.failure}
-        fields["is_commanded"] = bool(process.commanded_end)
-        if self.session_left_ms(process):
-            fields["is_silent"] = True
+        died = e.Died(
+            how=process.last_end,
+            reason=process.failure,
+            is_commanded=bool(process.commanded_end),
+            is_silent=self.session_left_ms(process) > 0,
+        )
+        if died.is_silent:
             session = format_duration(self.workdir.cluster.broker_session_ms)
             text += f", silently: the coordinator waits until its session of {session} has ended"
-        self.record_event(
-            type="process",
-            event="Died",
-            text=text,
-            process=process,
-            at_ns=process.ended_ns,
-            fields=fields,
-        )
+        self.record_event(died, text, process, at_ns=process.ended_ns)
         if process.state == "starting":
             self.log("a fork may cause that; from now on, each server is a new interpreter")
             self._spawner.may_fork = False
@@ -425,7 +420,7 @@ class Supervisor:
             text = f"lost power, and with it unsynced data of {pluralize(len(lost), 'file')}"
         except OSError as error:
             text = f"lost power, but its data could not be changed: {error}"
-        self.record_event("chaos", "PowerLost", text, process)
+        self.record_event(e.PowerLost(), text, process)
 
     async def await_power_loss(self, id: int) -> None:
         """Wait until a simulated power failure (`schedule_power_loss`) has finished changing the
@@ -451,7 +446,7 @@ class Supervisor:
         process = self.processes.pop(id)
         assert not process.has_pid, "a broker is stopped before it is removed"
         self.workdir.remove_broker(id)
-        self.record_event("process", "Removed", "removed from the cluster", process)
+        self.record_event(e.Removed(), "removed from the cluster", process)
         self.announce_processes()
 
     def pause(
@@ -461,10 +456,7 @@ class Supervisor:
         self.signal(process, signal.SIGSTOP)
         process.set_state("paused", wall_ms())
         text = "SIGSTOP sent" if for_ms is None else f"SIGSTOP sent for {for_ms} ms"
-        fields: Fields = {"for_ms": for_ms or 0}
-        if is_for_kill:
-            fields["is_for_kill"] = True
-        self.record_event("chaos", "Paused", text, process, fields=fields)
+        self.record_event(e.Paused(for_ms=for_ms or 0, is_for_kill=is_for_kill), text, process)
         self.announce_processes()
         if for_ms is not None:
             self._resumes[process.id] = self._loop.call_later(for_ms / 1000, self.resume, process)
@@ -473,7 +465,7 @@ class Supervisor:
         self._cancel_resume(process.id)
         self.signal(process, signal.SIGCONT)
         if process.state == "paused":
-            self.record_event("chaos", "Resumed", "SIGCONT sent", process)
+            self.record_event(e.Resumed(), "SIGCONT sent", process)
             process.set_state("running" if process.was_ready else "starting", wall_ms())
             self.announce_processes()
             self.waiters.notify_change(process.id)
@@ -544,28 +536,25 @@ class Supervisor:
 
     def record_event(
         self,
-        type: str,
-        event: str,
+        trace: e.SupervisorTrace,
         text: str,
         process: ServerProcess | None = None,
         at_ns: int = 0,
-        fields: Fields | None = None,
     ) -> None:
         """Record something that the supervisor did to a process, or learned about it.
 
+        The caller writes `text`, because it can name more than the trace stores, such as a pid.
         Without `process`, the event is about the cluster. `at_ns` is the time by CLOCK_MONOTONIC; 0
         stands for now."""
         now_ns = time.monotonic_ns()
         at_ns = at_ns or now_ns
         self.recorder.add_supervisor_event(
-            type,
-            event,
+            trace,
             text,
             broker=NO_BROKER if process is None else process.id,
             incarnation=self.incarnation if process is None else process.incarnation,
             at_ms=wall_ms() - (now_ns - at_ns) // 1_000_000,
             monotonic_ns=at_ns,
-            fields=fields,
         )
 
     def _store_events(self, events: Sequence[ClusterEvent]) -> None:

@@ -39,7 +39,7 @@ SUPERVISOR_EVENTS: Final = {
     "Started": (), "Ready": (), "Died": (), "Signalled": ("signal",), "Asked": (),
     "Paused": ("for_ms",), "Resumed": (), "PowerLost": (),
 }  # fmt: skip
-"""Events of processes, which have no trace class, with their further fields."""
+"""The supervisor's events that a lesson may name, with the fields that it may use."""
 
 EVENTS: Final[Mapping[str, tuple[str, ...]]] = {
     **{trace.__name__: trace.__struct_fields__ for trace in get_args(traces.AnyTrace)},

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import get_args, get_type_hints
 
 import msgspec
@@ -9,6 +10,8 @@ import pytest
 
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core import traces as t
+from kcluster.observe import event_traces as e
+from kcluster.observe.event_traces import trace_of
 from kcluster.processes.supervisor.event_recorder import EventRecorder, describe_trace
 from kcluster.wire.bus.events import TYPES, ClusterEvent
 
@@ -144,15 +147,6 @@ def test_the_event_of_a_fenced_producer_names_all_possible_causes() -> None:
     )
 
 
-def test_each_trace_can_be_decoded() -> None:
-    classes = {
-        *t.Trace.__subclasses__(),
-        *t.PartitionTrace.__subclasses__(),
-        *t.MemberTrace.__subclasses__(),
-    }
-    assert set(get_args(t.AnyTrace)) == classes - {t.PartitionTrace, t.MemberTrace}
-
-
 def test_traces_are_decoded_as_they_were_encoded() -> None:
     traces = [
         t.Warned("a"),
@@ -190,8 +184,7 @@ def test_a_partition_of_consumer_offsets_is_not_shown_as_one_of_a_topic() -> Non
 def test_the_subject_of_a_signal_is_the_process_that_received_it() -> None:
     recorder, events = make_recorder()
     recorder.add_supervisor_event(
-        "chaos",
-        "Signalled",
+        e.Signalled("SIGKILL"),
         "SIGKILL sent",
         broker=COORDINATOR,
         incarnation=3,
@@ -200,3 +193,38 @@ def test_the_subject_of_a_signal_is_the_process_that_received_it() -> None:
     )
     assert events[0].subject == "coordinator"
     assert events[0].process == -1
+
+
+FAULT = '"fault":1,"kind":"link","target":"1-2","effect":"drops"'
+
+
+@pytest.mark.parametrize(
+    ("trace", "type", "fields"),
+    [
+        (e.Restored(), "process", "{}"),
+        (e.RegistryDied("exit 1", ""), "process", '{"how":"exit 1","reason":""}'),
+        (
+            e.Died("", "", is_commanded=False),
+            "process",
+            '{"how":"","reason":"","is_commanded":false}',
+        ),
+        (e.Asked(), "chaos", "{}"),
+        (e.Asked(is_repair=True), "chaos", '{"is_repair":true}'),
+        (e.Signalled("SIGKILL"), "chaos", '{"signal":"SIGKILL"}'),
+        (e.Paused(for_ms=0), "chaos", '{"for_ms":0}'),
+        (
+            e.FaultSet(1, "link", "1-2", "drops", is_slow_disk=False),
+            "chaos",
+            f'{{{FAULT},"is_slow_disk":false}}',
+        ),
+        (e.FaultHealed(1, "link", "1-2", "drops"), "chaos", f"{{{FAULT}}}"),
+    ],
+)
+def test_the_supervisor_stores_the_fields_that_earlier_releases_stored(
+    trace: e.SupervisorTrace, type: str, fields: str
+) -> None:
+    recorder, events = make_recorder()
+    recorder.add_supervisor_event(trace, "", broker=1, incarnation=3, at_ms=1, monotonic_ns=2)
+    assert events[0].type == type
+    assert json.dumps(events[0].fields, separators=(",", ":")) == fields
+    assert trace_of(events[0]) == trace

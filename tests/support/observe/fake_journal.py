@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import time
 
-from kcluster.basics.process_ids import COORDINATOR
+from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
 from kcluster.core import traces as t
-from kcluster.processes.supervisor.event_recorder import EventRecorder, Fields
+from kcluster.processes.supervisor.event_recorder import EventRecorder
 from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
+
+Fields = dict[str, str | int | bool | list[int]]
 
 NOON_MS = 12 * 3_600_000
 """Noon of 1 January 1970, in ms."""
@@ -108,23 +110,29 @@ class FakeJournal:
 
     def killed_silently(self, at: float, id: int) -> None:
         self.signalled(at, id)
-        fields: Fields = {"how": "SIGKILL by command", "is_silent": True}
+        fields: Fields = {"how": "SIGKILL by command", "reason": "", "is_silent": True}
         self._did(at=at + 3, type="process", event="Died", text="ended", id=id, fields=fields)
 
     def _did(
         self, at: float, type: str, event: str, text: str, id: int, fields: Fields | None = None
     ) -> None:
+        """Add an event of the supervisor in its stored form, which earlier releases share."""
         wall_ms, ns = _times(at)
-        self.recorder.add_supervisor_event(
-            type,
-            event,
-            text,
-            broker=id,
-            incarnation=self.incarnations.get(id, 1),
-            at_ms=wall_ms,
-            monotonic_ns=ns,
-            fields=fields,
+        self.events.append(
+            ClusterEvent(
+                seq=self.recorder.next_seq,
+                at_ms=wall_ms,
+                monotonic_ns=ns,
+                process=SUPERVISOR,
+                incarnation=self.incarnations.get(id, 1),
+                type=type,
+                event=event,
+                text=text,
+                broker=id,
+                fields=fields or {},
+            )
         )
+        self.recorder.next_seq += 1
 
 
 def _times(at: float) -> tuple[int, int]:

@@ -9,35 +9,12 @@ from typing import get_args
 
 from kcluster.basics.process_ids import SUPERVISOR
 from kcluster.core import traces
+from kcluster.observe.event_traces import SupervisorTrace
 from kcluster.processes.datadir.journal import FILE_BYTES, LASTING_FILE_BYTES
 from kcluster.processes.supervisor.event_recorder import describe_trace
 from kcluster.wire.bus.events import LASTING_TYPES, TYPES, ClusterEvent
 from tests.support.reference import source
 from tests.support.reference.markdown import fenced, inline, page, table
-
-OF_SUPERVISOR = {
-    "chaos": {
-        "Signalled": "A command sent a signal to a process, as `kill-broker` does.",
-        "Asked": "A command asked a process to stop.",
-        "Paused": "A process was suspended with SIGSTOP.",
-        "Resumed": "A suspended process got SIGCONT.",
-        "PowerLost": "A power loss was imitated for a process.",
-        "FaultSet": "A fault began.",
-        "FaultHealed": "A fault was healed.",
-        "FaultEnded": "A fault ended in another way, for example with the cluster.",
-    },
-    "process": {
-        "Started": "A broker or the coordinator was started.",
-        "Ready": "A broker or the coordinator is ready.",
-        "Died": "A broker or the coordinator ended.",
-        "Removed": "A broker was removed from the cluster.",
-        "Restored": "A snapshot was restored.",
-        "RegistryStarted": "The schema registry was started.",
-        "RegistryReady": "The schema registry is ready.",
-        "RegistryDied": "The schema registry ended.",
-    },
-}
-"""The events that the supervisor records itself, by type. No class declares them."""
 
 
 def text() -> str:
@@ -61,14 +38,12 @@ def text() -> str:
         f" clusters use whose broker ids begin at 0. In `process`, {SUPERVISOR} is the supervisor.",
         table(("field", "type", "meaning"), list(_json_fields())),
         "## Kinds of events",
-        "Each kind is a value of `event`. The names in parentheses are the keys of `fields`; they"
-        " are not listed for the types `chaos` and `process`.",
+        "Each kind is a value of `event`. The names in parentheses are the keys of `fields`. For"
+        " the types `chaos` and `process`, some keys are left out when they are false.",
     ]
     kinds = _traces_by_type()
     for name in TYPES:
-        items = [f"- `{kind}`: {doc}" for kind, doc in OF_SUPERVISOR.get(name, {}).items()]
-        items += map(_trace, kinds.get(name, ()))
-        parts += [f"### {name}", "\n".join(items)]
+        parts += [f"### {name}", "\n".join(map(_trace, kinds[name]))]
     parts += ["## Values of fields", "Some fields have one of a fixed set of texts."]
     for cls in (
         traces.ControllerCause,
@@ -128,6 +103,8 @@ def _traces_by_type() -> dict[str, list[type]]:
     assert {cls for classes in traces_by_kind.values() for cls in classes} == set(
         get_args(traces.AnyTrace)
     )
+    for cls in traces.leaf_classes(SupervisorTrace):
+        traces_by_kind.setdefault(cls.event_type, []).append(cls)
     return traces_by_kind
 
 
