@@ -11,7 +11,7 @@ Begin with `turn.py`: each state machine takes events and writes its output into
     portions                   spreads work over several turns
     cluster_clock              real time, and the jumps by which users have moved it forward
     traces                     the state changes that are reported as events
-    group_event_texts          the traces about the members of groups, in words
+    group_event_texts          the traces about groups and their members, in words
     event_rate_limit           limits events about what happens often
     access_events              events about clients that cannot authenticate, or lack a permission
 """

@@ -1,4 +1,4 @@
-"""Puts the traces about the members of groups into words, for events and for `kcluster why`."""
+"""Puts the traces about groups and their members into words, for events and for `kcluster why`."""
 
 from __future__ import annotations
 
@@ -52,6 +52,57 @@ RETURNS = {
 
 RANGES_SHOWN = 8
 """How many ranges of partitions a text names. The other partitions are counted."""
+
+
+def describe_group_trace(trace: t.Trace) -> tuple[str, str] | None:
+    """The part of `describe_trace` that is about groups."""
+    match trace:
+        case t.GroupsLoaded(partition=partition, groups=groups, took_ms=took):
+            if not groups:
+                return None
+            loaded = pluralize(groups, "group")
+            return "group", f"{loaded} loaded from partition {partition} in {took} ms"
+        case t.GroupRebalancing(group=group, generation=generation, cause=cause):
+            return "group", f"{group} rebalances after generation {generation}: {cause}"
+        case t.GroupGeneration(
+            group=group, generation=generation, members=members, protocol=protocol
+        ):
+            assignor = f", assignor {protocol}" if protocol else ""
+            joined = pluralize(members, "member")
+            return "group", f"{group} generation {generation}: {joined}{assignor}"
+        case t.GroupStable(group=group, generation=generation, members=members):
+            joined = pluralize(members, "member")
+            return "group", f"{group} stable in generation {generation}, {joined}"
+        case t.GroupEpoch(group=group, epoch=epoch, cause=cause):
+            return "group", f"{group} starts epoch {epoch}{': ' if cause else ''}{cause}"
+        case t.GroupAssigned(group=group, epoch=epoch, members=members, assignor=assignor):
+            joined = pluralize(members, "member")
+            return "group", f"{group} assigned in epoch {epoch}: {joined}, assignor {assignor}"
+        case t.MemberChanged(group=group):
+            return "member", f"{group}: {describe_member_change(trace)}"
+        case t.PartitionsMoved(group=group):
+            return "member", f"{group}: {describe_moved_partitions(trace)}"
+        case t.GroupSettled(group=group):
+            return "member", f"{group} has rebalanced: {describe_unread_time(trace)}"
+        case t.GroupConverted(group=group, protocol=protocol, members=members):
+            joined = pluralize(members, "member")
+            return "group", f"{group} now uses the {protocol} protocol, {joined}"
+        case t.ShareGroupChanged(group=group, epoch=epoch, members=members):
+            joined = pluralize(members, "member")
+            change = describe_share_epoch_cause(trace)
+            return "group", f"{group} starts epoch {epoch}, {joined}: {change}"
+        case t.RecordsReturned(group=group, delivery_count=count, delivery_limit=limit):
+            outcome = "archived" if trace.is_archived else "came back"
+            what = f"{format_offset_range(trace.first_offset, trace.last_offset)} {outcome}"
+            why = describe_release_cause(trace.cause, trace.member)
+            return "share", f"{group}: {what} after delivery {count} of {limit}: {why}"
+        case t.DeadLettersWritten(group=group):
+            return "share", f"{group}: archived {describe_dead_letters(trace)}"
+        case t.GroupDeleted(group=group):
+            return "group", f"{group} deleted"
+        case t.OffsetsExpired(group=group, count=count):
+            return "group", f"{pluralize(count, 'offset')} of {group} expired"
+    return None
 
 
 def format_range(first: int, last: int) -> str:

@@ -7,7 +7,7 @@ They are stored and sent by the names of their classes and fields, so these must
 
 # Annotations are not postponed here: msgspec would compile each of them when a process starts.
 from collections.abc import Sequence
-from typing import Any, Final, Self, TypeVar, Union
+from typing import Any, Final, Self, Union
 
 import msgspec
 
@@ -19,8 +19,7 @@ class ControllerCause:
     """Why the coordinator fenced a broker, elected a leader or changed an ISR.
 
     Journals contain these values, and tools read them, so they must not change. The texts for users
-    are in
-    `kcluster/processes/supervisor/event_recorder.py` and `kcluster/observe/partition_history.py`.
+    are in `kcluster/observe/event_texts.py` and `kcluster/observe/partition_history.py`.
     """
 
     PROCESS_ENDED: Final = "died"
@@ -636,12 +635,10 @@ class TransactionsEnded(Trace, frozen=True):
     aborted: int
 
 
-T = TypeVar("T")
-
-
-def leaf_classes(base: type[T]) -> list[type[T]]:
+def leaf_classes(base: type) -> list[type[Any]]:
     """Return the classes below `base` that have no subclass. Each of them is a kind of event."""
-    return [leaf for cls in base.__subclasses__() for leaf in leaf_classes(cls) or [cls]]
+    subclasses: list[type] = base.__subclasses__()
+    return [leaf for cls in subclasses for leaf in leaf_classes(cls) or [cls]]
 
 
 AnyTrace: Final[Any] = Union[*leaf_classes(Trace)]

@@ -17,6 +17,7 @@ metrics_server     serves these metrics over HTTP
 failover           kills brokers, and follows what that causes
 recovery_deadline  decides how long to wait for a cluster that recovers
 local_time         the times of events, for users
+event_texts        the type and the sentence of the event for each trace of a server
 event_traces       the traces of the supervisor; reads all events back as traces
 failover_timeline  the steps of a failover, from events
 outages            what each fault did, from events

@@ -11,7 +11,7 @@ from rich.cells import chop_cells
 
 from kcluster.basics.process_ids import process_name
 from kcluster.core import traces
-from kcluster.processes.supervisor.event_recorder import describe_trace
+from kcluster.observe.event_texts import describe_trace
 from kcluster.supervisor_client.directories import cluster_directory
 from kcluster.tui.page import PageHost
 from kcluster.tui.scroll_page import ScrollPage

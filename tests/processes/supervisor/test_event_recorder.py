@@ -11,8 +11,9 @@ import pytest
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core import traces as t
 from kcluster.observe import event_traces as e
+from kcluster.observe.event_texts import describe_trace
 from kcluster.observe.event_traces import trace_of
-from kcluster.processes.supervisor.event_recorder import EventRecorder, describe_trace
+from kcluster.processes.supervisor.event_recorder import EventRecorder
 from kcluster.wire.bus.events import TYPES, ClusterEvent
 
 

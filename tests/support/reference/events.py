@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from typing import get_args
 
 from kcluster.basics.process_ids import SUPERVISOR
-from kcluster.core import traces
+from kcluster.core import group_event_texts, traces
+from kcluster.observe import event_texts
 from kcluster.observe.event_traces import SupervisorTrace
 from kcluster.processes.datadir.journal import FILE_BYTES, LASTING_FILE_BYTES
-from kcluster.processes.supervisor.event_recorder import describe_trace
 from kcluster.wire.bus.events import LASTING_TYPES, TYPES, ClusterEvent
 from tests.support.reference import source
 from tests.support.reference.markdown import fenced, inline, page, table
@@ -90,9 +90,10 @@ def _json_fields() -> Iterator[tuple[str, ...]]:
 
 
 def _traces_by_type() -> dict[str, list[type]]:
-    """Each case of `describe_trace` names a trace, and returns the type of its events."""
+    """Each `case` in the modules of texts names a trace, and returns the type of its events."""
     traces_by_kind: dict[str, list[type]] = {}
-    for case in ast.walk(ast.parse(inspect.getsource(describe_trace))):
+    modules = [ast.parse(inspect.getsource(module)) for module in (event_texts, group_event_texts)]
+    for case in (node for module in modules for node in ast.walk(module)):
         if isinstance(case, ast.match_case):
             (name,) = {
                 node.value.elts[0].value
