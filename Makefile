@@ -23,16 +23,17 @@ unexport PYTHONDONTWRITEBYTECODE
 FUZZ_SECONDS ?= 60
 MODEL_EXAMPLES ?= 1000
 
-# tests/suites.py sorts each test into one suite. These suites run in one process of pytest.
-PLAIN_SUITES = test-long test-java test-kafkas test-node test-browser test-clients \
+# tests/suites.py sorts each test into one of the suites quick, extended, long and compat. Each of
+# these targets runs the tests whose mark `compat` names it, in one process of pytest.
+COMPAT_TARGETS = test-java test-kafkas test-node test-browser test-clients \
 	test-environments test-machines test-image test-platforms
 SETUPS = setup-test setup-fuzz setup-browser setup-docs
 PARTS = part-core part-tools part-front-ends part-live part-macos
 
-.PHONY: up help setup check fix test test-all test-extended test-catalogue test-advice \
-	test-portable test-previous platform-packages postgres-package \
+.PHONY: up help setup check fix test test-all test-extended test-long test-catalogue \
+	test-advice test-portable test-previous platform-packages postgres-package \
 	bench bench-kafka soak sim fuzz mutate mutants screenshots docs rewrite lock \
-	$(PLAIN_SUITES) $(SETUPS) $(PARTS)
+	$(COMPAT_TARGETS) $(SETUPS) $(PARTS)
 
 up: $(RUN_READY)  ## start a cluster: three brokers when it is new
 	@$(PY) -m kcluster.cli.main up
@@ -40,9 +41,10 @@ up: $(RUN_READY)  ## start a cluster: three brokers when it is new
 help:
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-15s %s\n", $$1, $$2 }' Makefile
 	@echo
-	@echo "These suites take long or need other programs; see docs/internals/contributing.md:"
-	@echo $(PLAIN_SUITES) test-catalogue test-advice test-portable test-previous | \
-		fold -s -w 78 | sed 's/^/  /'
+	@echo "These targets take long or need other programs; see docs/internals/contributing.md:"
+	@echo long suite: test-long test-catalogue test-advice | sed 's/^/  /'
+	@echo compat suite: $(COMPAT_TARGETS) test-previous | fold -s -w 78 | sed 's/^/  /'
+	@echo with macOS imitated: test-portable | sed 's/^/  /'
 	@echo
 	@echo "Each target sets up what it needs in $(VENV). PY=/path/to/python uses your own instead."
 
@@ -111,8 +113,8 @@ IMPORTS_TEST = tests/pytest_plugin/test_plugin.py::test_an_unused_plugin_imports
 test-portable: $(TEST_READY)
 	@echo "left out: kqueue, F_FULLFSYNC, forks that crash: see tests/compat/portable/macos.py"
 	@echo "left out: $(IMPORTS_TEST): the imitation imports modules itself"
-	@echo "left out: the suites long, advice and catalogue, which have their own targets"
-	$(AS_MACOS) -n 4 --dist loadfile -m "not (long or advice or catalogue)" \
+	@echo "left out: the long suite, which has its own targets"
+	$(AS_MACOS) -n 4 --dist loadfile -m "not long" \
 		--deselect $(IMPORTS_TEST) \
 		tests/live tests/processes tests/cluster tests/pytest_plugin tests/compat/portable tests/world
 
@@ -120,12 +122,16 @@ test-portable: $(TEST_READY)
 part-macos: $(TEST_READY)
 	$(AS_MACOS) -n 0 -m "not extended" tests/compat/portable tests/processes/datadir/test_workdir.py
 
-$(PLAIN_SUITES): test-%: $(TEST_READY)
-	$(PY) -m pytest --suite=$* -v -ra $(SUITE_OPTIONS)
+# The long suite, apart from the tests that have a target of their own.
+test-long: $(TEST_READY)
+	$(PY) -m pytest --suite=long -m "not (long(target='catalogue') or long(target='advice'))" -v -ra
+
+$(COMPAT_TARGETS): test-%: $(TEST_READY)
+	$(PY) -m pytest --suite=compat -m "compat(target='$*')" -v -ra $(TARGET_OPTIONS)
 
 test-browser: $(BROWSER_READY)
 test-clients: export KCLUSTER_TEST_KAFKA = $(KAFKA)
-test-kafkas: SUITE_OPTIONS = $(if $(RELEASE),-k $(RELEASE))
+test-kafkas: TARGET_OPTIONS = $(if $(RELEASE),-k $(RELEASE))
 test-platforms: platform-packages
 
 AS_ROOT = $(if $(filter 0,$(shell id -u)),,sudo)

@@ -87,7 +87,7 @@ def pytest_runtest_teardown(item: pytest.Item) -> None:
     command_hints.remember_command_line([])
     # A producer or an admin client of confluent-kafka ends when it is freed. The traceback of an
     # expected error keeps it until a collection, and meanwhile it would dial later clusters.
-    has_cluster = any(map(item.get_closest_marker, ("live", "clients", "kafkas", "java")))
+    has_cluster = any(map(item.get_closest_marker, ("live", "compat")))
     if has_cluster and _librdkafka_clients():
         gc.collect()
 

@@ -1,4 +1,8 @@
-"""A plugin of pytest that sorts each test into one suite, and chooses the tests of a run.
+"""A plugin of pytest that sorts each test into one of four suites, and chooses the tests of a run.
+
+A test is in the last suite of `SUITES` whose mark it has, and it is quick if it has none. A mark
+may name the target of the Makefile that selects the test within its suite: `make test-java` runs
+the tests with `compat(target="java")`.
 
 pytest                 the quick tests in the `testpaths` of pyproject.toml, as `make test`
 pytest tests           all quick tests
@@ -13,32 +17,14 @@ from pathlib import Path
 import pytest
 
 QUICK = "quick"
-"""The suite of the tests that have none of the marks in `MARKED_SUITES`."""
-
-MARKED_SUITES = (
-    "java",
-    "kafkas",
-    "node",
-    "browser",
-    "clients",
-    "environments",
-    "machines",
-    "image",
-    "platforms",
-    "previous",
-    "catalogue",
-    "advice",
-    "long",
-    "extended",
-)
-"""Each suite has a mark of its name. A test with several of these marks belongs to the first."""
+SUITES = (QUICK, "extended", "long", "compat")
 
 TESTS = Path(__file__).resolve().parent
 
 
 def suite_of(item: pytest.Item) -> str:
     marks = {mark.name for mark in item.iter_markers()}
-    return next((suite for suite in MARKED_SUITES if suite in marks), QUICK)
+    return next((suite for suite in reversed(SUITES) if suite in marks), QUICK)
 
 
 def has_no_path(config: pytest.Config) -> bool:
@@ -56,7 +42,7 @@ def is_quick_by_default(config: pytest.Config) -> bool:
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--suite",
-        choices=(QUICK, *MARKED_SUITES),
+        choices=SUITES,
         help="Run only the tests of this suite. Default: quick, unless a path or -m selects tests.",
     )
 
@@ -84,5 +70,5 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     if config.args == config.getini("testpaths"):
         terminalreporter.write_line("Left out: most quick tests. To run them: make test-all")
     terminalreporter.write_line(
-        f"Left out: the suites {', '.join(sorted(MARKED_SUITES))}. To run one: pytest --suite=NAME"
+        f"Left out: the suites {', '.join(SUITES[1:])}. To run one: pytest --suite=NAME"
     )

@@ -21,6 +21,9 @@ def test_extended(): pass
 @pytest.mark.extended
 @pytest.mark.long
 def test_long(): pass
+@pytest.mark.long
+@pytest.mark.compat(target="java")
+def test_java(): pass
 """
 
 
@@ -69,8 +72,10 @@ def test_the_whole_directory_gives_the_quick_suite(tmp_path: Path, arguments: st
         ("--suite=extended", {"extended", "unlisted_extended"}),
         ("-n 1 --suite=long", {"long", "unlisted_long"}),
         ("--suite long tests/test_sample.py", {"long"}),
+        ("--suite=compat", {"java", "unlisted_java"}),
+        ("-m compat(target='java') tests/test_sample.py", {"java"}),
         ("-m extended", {"extended", "long", "unlisted_extended", "unlisted_long"}),
-        ("tests/test_sample.py", {"quick", "extended", "long"}),
+        ("tests/test_sample.py", {"quick", "extended", "long", "java"}),
         ("-n 1 tests/test_sample.py::test_long", {"long"}),
     ],
 )
@@ -80,6 +85,8 @@ def test_what_is_asked_for_runs(tmp_path: Path, arguments: str, expected: set[st
     assert "Left out" not in output
 
 
-@pytest.mark.parametrize("arguments", ["--suite=java", "-k test_long", "-n 1 -k test_long"])
+@pytest.mark.parametrize(
+    "arguments", ["-m compat(target='node')", "-k test_long", "-n 1 -k test_long"]
+)
 def test_a_run_without_a_test_fails(tmp_path: Path, arguments: str) -> None:
     assert run_pytest(tmp_path, arguments).returncode == pytest.ExitCode.NO_TESTS_COLLECTED

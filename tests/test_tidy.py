@@ -12,8 +12,6 @@ from pathlib import Path
 import grimp
 import pytest
 
-from tests.suites import MARKED_SUITES
-
 ROOT = Path(__file__).parent.parent
 
 TOP_LEVEL = {
@@ -228,12 +226,18 @@ def test_nothing_installs_a_strangers_package() -> None:
     assert not commands
 
 
+def targets_in_marks() -> set[str]:
+    """A mark `compat` without a target gives an empty name, because nothing runs its test."""
+    tests = "".join(path.read_text() for path in (ROOT / "tests").rglob("*.py"))
+    return set(re.findall(r'mark\.(?:compat\b|long(?=\())(?:\(target="(\w+)"\))?', tests))
+
+
 def test_each_target_and_script_that_the_docs_name_is_run_by_a_test_or_type_checked() -> None:
     makefile = (ROOT / "Makefile").read_text()
     docs = "".join(path.read_text() for path in (ROOT / "README.md", *ROOT.glob("docs/**/*.md")))
     targets = set(re.findall(r"(?:^|`)make ([a-z-]+)", docs, re.MULTILINE))
     assert targets >= {"up", "screenshots"}
-    assert targets >= {f"test-{suite}" for suite in MARKED_SUITES}
+    assert targets >= {f"test-{target}" for target in targets_in_marks()}
     dry_run = ["make", "--dry-run", "PY=python", *targets]
     assert "Nothing to be done" not in subprocess.check_output(dry_run, cwd=ROOT, text=True)
 

@@ -185,7 +185,7 @@ def pyright(folder: Path) -> Errors:
     "checker",
     [
         pytest.param(mypy, marks=pytest.mark.extended),
-        pytest.param(pyright, marks=pytest.mark.environments),
+        pytest.param(pyright, marks=pytest.mark.compat(target="environments")),
     ],
 )
 def test_a_checker_finds_each_mistake_and_nothing_else(

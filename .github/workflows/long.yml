@@ -1,5 +1,4 @@
-# Runs each night what takes too long for a push: the long suite, the catalogue of services with
-# known bugs, the sweep that follows the advice of `kcluster status`, the tests of each push in
+# Runs each night what takes too long for a push: the long suite, the tests of each push in
 # another order, and seeds of the simulator that no earlier run has tried.
 # The tests get the soft limit of open files that most users have.
 name: long
@@ -17,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [long, catalogue, advice]
+        target: [long, catalogue, advice]
     runs-on: ubuntu-latest
     timeout-minutes: 180
     steps:
@@ -27,7 +26,7 @@ jobs:
           python-version: "3.11"
       # Tests that need one of these programs would be skipped without it.
       - run: sudo apt-get update && sudo apt-get install -y curl postgresql redis-server tmux
-      - run: ulimit -Sn 1024 && make test-${{ matrix.suite }} PYTHON=python
+      - run: ulimit -Sn 1024 && make test-${{ matrix.target }} PYTHON=python
 
   shuffled:
     runs-on: ubuntu-latest

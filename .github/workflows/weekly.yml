@@ -1,6 +1,6 @@
-# Runs each week the suites that fetch other programs: releases of client libraries, Kafka's own
-# tools and brokers, the oldest and the newest dependencies, the README on other machines, and the
-# examples and the manual of the previous release.
+# Runs each week most of the compat suite, which fetches other programs: releases of client
+# libraries, Kafka's own tools and brokers, the oldest and the newest dependencies, the README on
+# other machines, and the examples and the manual of the previous release.
 # The tests get the soft limit of open files that most users have.
 name: weekly
 
@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [clients, java, kafkas, node, environments]
+        target: [clients, java, kafkas, node, environments]
     runs-on: ubuntu-latest
     timeout-minutes: 240
     steps:
@@ -26,7 +26,7 @@ jobs:
         with:
           python-version: "3.11"
       - run: sudo apt-get update && sudo apt-get install -y default-jdk-headless maven postgresql tmux
-      - run: ulimit -Sn 1024 && make test-${{ matrix.suite }} PYTHON=python
+      - run: ulimit -Sn 1024 && make test-${{ matrix.target }} PYTHON=python
 
   machines:
     runs-on: ubuntu-latest

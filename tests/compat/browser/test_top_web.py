@@ -24,7 +24,7 @@ from tests.support.waiting import wait_until
 if TYPE_CHECKING:
     from playwright.sync_api import Browser, BrowserContext, WebSocket
 
-pytestmark = [pytest.mark.browser, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.compat(target="browser"), pytest.mark.timeout(120)]
 
 BAR = {"x": 0, "y": 0, "width": 400, "height": 18}
 """Where the names of the pages are, in pixels."""

@@ -15,7 +15,10 @@ from tests.compat.clients.releases import RELEASES, Release
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.killing import KclusterBrokers, PeerBrokers
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(install.INSTALL_S + 2 * steps.TIMEOUT_S)]
+pytestmark = [
+    pytest.mark.compat(target="clients"),
+    pytest.mark.timeout(install.INSTALL_S + 2 * steps.TIMEOUT_S),
+]
 
 
 def with_kcluster(command: list[str], prefix: str, cluster: LiveCluster) -> steps.Results:

@@ -28,7 +28,7 @@ from tests.compat.clients.services import (
 )
 
 pytestmark = [
-    pytest.mark.clients,
+    pytest.mark.compat(target="clients"),
     pytest.mark.timeout(2 * install.INSTALL_S),
     pytest.mark.usefixtures("live_home"),
 ]

@@ -33,7 +33,7 @@ from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
 from tests.support.pages import DOCS
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(install.INSTALL_S)]
+pytestmark = [pytest.mark.compat(target="clients"), pytest.mark.timeout(install.INSTALL_S)]
 
 ACTIONS = {"a program that writes": "produce", "a program that reads": "consume"}
 COPIES = {"written once": 1, "written twice": 2}

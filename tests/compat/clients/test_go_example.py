@@ -11,7 +11,7 @@ from tests.compat.clients import examples, install
 from tests.support.pages import DOCS, blocks
 
 pytestmark = [
-    pytest.mark.clients,
+    pytest.mark.compat(target="clients"),
     pytest.mark.timeout(install.INSTALL_S),
     pytest.mark.usefixtures("live_home"),
 ]

@@ -18,7 +18,7 @@ from tests.compat.clients.releases import Release
 from tests.compat.java.tools import pom
 
 pytestmark = [
-    pytest.mark.clients,
+    pytest.mark.compat(target="clients"),
     pytest.mark.timeout(install.INSTALL_S),
     pytest.mark.usefixtures("live_home"),
 ]

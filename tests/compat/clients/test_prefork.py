@@ -21,7 +21,7 @@ from tests.compat.clients.releases import Release
 from tests.support.live.clusters import LiveCluster
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(install.INSTALL_S)]
+pytestmark = [pytest.mark.compat(target="clients"), pytest.mark.timeout(install.INSTALL_S)]
 
 SERVERS = Release("prefork", "1", "python/prefork.py", ("gunicorn==27.0.1", "celery==5.7.0"))
 RECORDS = 200

@@ -11,7 +11,7 @@ import pytest
 from tests.compat.clients import examples, install
 
 pytestmark = [
-    pytest.mark.java,
+    pytest.mark.compat(target="java"),
     pytest.mark.timeout(install.INSTALL_S),
     pytest.mark.usefixtures("live_home"),
 ]

@@ -17,7 +17,7 @@ from tests.compat.clients.releases import Release
 from tests.compat.clients.services import run_test_app
 
 pytestmark = [
-    pytest.mark.clients,
+    pytest.mark.compat(target="clients"),
     pytest.mark.timeout(2 * install.INSTALL_S),
     pytest.mark.usefixtures("live_home"),
 ]

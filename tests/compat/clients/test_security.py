@@ -23,7 +23,10 @@ from tests.compat.clients import install, steps
 from tests.compat.clients.releases import RELEASES, Release
 from tests.support.core.sasl import token_maker
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(install.INSTALL_S + steps.TIMEOUT_S)]
+pytestmark = [
+    pytest.mark.compat(target="clients"),
+    pytest.mark.timeout(install.INSTALL_S + steps.TIMEOUT_S),
+]
 
 MECHANISMS = ("SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER")
 

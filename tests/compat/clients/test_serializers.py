@@ -24,7 +24,10 @@ from kcluster import Cluster
 from tests.compat.clients import install, steps
 from tests.compat.clients.releases import Release
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(install.INSTALL_S + steps.TIMEOUT_S)]
+pytestmark = [
+    pytest.mark.compat(target="clients"),
+    pytest.mark.timeout(install.INSTALL_S + steps.TIMEOUT_S),
+]
 
 RELEASES = {
     "python": Release(

@@ -10,7 +10,7 @@ from kcluster.tools.trials.program_checks.results import FindingKind
 from tests.compat.clients import install
 from tests.compat.clients.services import tried
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(2 * install.INSTALL_S)]
+pytestmark = [pytest.mark.compat(target="clients"), pytest.mark.timeout(2 * install.INSTALL_S)]
 
 
 @pytest.mark.usefixtures("live_home")

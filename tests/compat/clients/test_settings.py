@@ -10,7 +10,7 @@ from tests.compat.clients import differences
 from tests.compat.clients.answers import answers
 from tests.support.live.clusters import LiveCluster
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.compat(target="clients"), pytest.mark.timeout(120)]
 
 
 def test_settings_are_answered_as_by_kafka(cluster: LiveCluster, kafka: str | None) -> None:

@@ -20,7 +20,7 @@ from tests.compat.clients.share_answers import answers
 from tests.support.live.acl_table import wait
 from tests.support.live.clusters import LiveCluster
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(install.INSTALL_S)]
+pytestmark = [pytest.mark.compat(target="clients"), pytest.mark.timeout(install.INSTALL_S)]
 
 PROGRAMS = {
     "confluent-kafka": "python/confluent_share.py",

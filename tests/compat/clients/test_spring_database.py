@@ -24,7 +24,7 @@ from tests.support.live.servers import postgres
 __all__ = ["postgres"]
 
 pytestmark = [
-    pytest.mark.clients,
+    pytest.mark.compat(target="clients"),
     pytest.mark.timeout(2 * install.INSTALL_S),
     pytest.mark.usefixtures("live_home"),
 ]

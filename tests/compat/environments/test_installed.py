@@ -19,7 +19,7 @@ import pytest
 
 from tests.support.pages import DOCS, blocks
 
-pytestmark = [pytest.mark.environments, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.compat(target="environments"), pytest.mark.timeout(1200)]
 
 ROOT = Path(__file__).parents[3]
 

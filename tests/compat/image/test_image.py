@@ -17,7 +17,7 @@ from tests.compat.image.building import BUILD_TIMEOUT_S, EXAMPLE, ROOT, Image
 from tests.compat.image.containers import Container, Host
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.image, pytest.mark.timeout(2 * BUILD_TIMEOUT_S)]
+pytestmark = [pytest.mark.compat(target="image"), pytest.mark.timeout(2 * BUILD_TIMEOUT_S)]
 
 Service = dict[str, Any]
 

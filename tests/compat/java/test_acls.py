@@ -12,7 +12,7 @@ from tests.compat.java import tools
 from tests.support.core.metadata.acl_hosts import HOSTS
 from tests.support.live.clusters import LiveCluster
 
-pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.compat(target="java"), pytest.mark.live, pytest.mark.timeout(300)]
 
 
 @pytest.fixture(scope="module")

@@ -13,7 +13,7 @@ from tests.compat.java import tools
 from tests.support.live.administration import write
 from tests.support.live.clusters import LiveCluster
 
-pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.compat(target="java"), pytest.mark.live, pytest.mark.timeout(300)]
 
 
 def fill(cluster: LiveCluster, *, records: int = 200, partitions: int = 2) -> str:

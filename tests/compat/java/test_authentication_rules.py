@@ -12,7 +12,7 @@ from tests.compat.java import tools
 from tests.support.config.user_cases import MAPPED, REFUSED, SUPER_USERS, UNSUPPORTED
 from tests.support.core.sasl import first_messages
 
-pytestmark = [pytest.mark.java, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.compat(target="java"), pytest.mark.timeout(300)]
 
 Ask = Callable[[Iterable[tuple[str, ...]]], list[str]]
 

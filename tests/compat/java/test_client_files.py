@@ -20,7 +20,7 @@ from tests.compat.java import tools
 from tests.support.client.client_files import PLAIN, cases, encryption
 from tests.support.live.clusters import LiveCluster
 
-pytestmark = [pytest.mark.java, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.compat(target="java"), pytest.mark.timeout(300)]
 
 Ask = Callable[[Iterable[str]], list[str]]
 

@@ -16,7 +16,7 @@ from tests.compat.java import tools
 from tests.compat.java.applications import properties, running, wait
 from tests.support.live.clusters import LiveCluster
 
-pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.compat(target="java"), pytest.mark.live, pytest.mark.timeout(300)]
 
 PARTITIONS = 2
 RECORDS = 4_000

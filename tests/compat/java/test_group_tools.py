@@ -15,7 +15,7 @@ from tests.compat.java import tools
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.compaction import await_compacted, directories
 
-pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.compat(target="java"), pytest.mark.live, pytest.mark.timeout(300)]
 
 GROUPS = ("OffsetCommit", "OffsetFetch", "JoinGroup", "DescribeGroups", "ListGroups")
 RECORDS = 300

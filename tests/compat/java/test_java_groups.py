@@ -8,7 +8,7 @@ from tests.support.live.group_members import CONSUMER
 from tests.support.live.group_run import quick, run_soundly
 from tests.support.live.killing import Brokers
 
-pytestmark = [pytest.mark.java, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.compat(target="java"), pytest.mark.timeout(300)]
 
 
 @pytest.mark.parametrize("strategy", ["range", "cooperative-sticky"])

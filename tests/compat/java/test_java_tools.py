@@ -13,7 +13,7 @@ from tests.support.live import killing
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.killing import KclusterBrokers, Writer
 
-pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.compat(target="java"), pytest.mark.live, pytest.mark.timeout(300)]
 
 COMPLAINTS = ("mismatch", "out of order", "non-consecutive", "corrupt", "could not be", "exception")
 

@@ -10,7 +10,7 @@ import pytest
 from kcluster.cluster import Cluster
 from tests.compat.java import tools
 
-pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.compat(target="java"), pytest.mark.live, pytest.mark.timeout(300)]
 
 RECORDS = 2_000
 

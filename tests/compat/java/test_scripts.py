@@ -18,7 +18,7 @@ from tests.support.scripts.stage import run_case
 
 __all__ = ["scripts_cluster"]
 
-pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.compat(target="java"), pytest.mark.live, pytest.mark.timeout(300)]
 
 TOOLS = {
     "kafka-topics": "TopicCommand",

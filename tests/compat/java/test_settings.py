@@ -13,7 +13,7 @@ from kcluster.config.groups import GROUP_SETTINGS
 from kcluster.errors import ApiError
 from tests.compat.java import tools
 
-pytestmark = [pytest.mark.java, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.compat(target="java"), pytest.mark.timeout(120)]
 
 SETTINGS: Final = {"broker": BROKER_SETTINGS, "topic": TOPIC_SETTINGS, "group": GROUP_SETTINGS}
 

@@ -31,7 +31,7 @@ from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
 from tests.support.live.dead_letters import EXCEEDED, REJECTED, give_dead_letter_topic, letters_in
 
-pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.compat(target="java"), pytest.mark.live, pytest.mark.timeout(300)]
 
 MEMBERS = 3
 PARTITIONS = 3

@@ -29,7 +29,7 @@ from tests.support.live.terminals import Terminal, terminal
 
 __all__ = ["terminal"]
 
-pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.compat(target="java"), pytest.mark.live, pytest.mark.timeout(600)]
 
 TOOL = "streams.StreamsGroupCommand"
 STANDBYS = {"streams.num.standby.replicas": "1"}

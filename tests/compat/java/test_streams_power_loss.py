@@ -19,7 +19,7 @@ from tests.compat.java.word_count import PARTITIONS, command
 from tests.support.commands import kcluster
 
 pytestmark = [
-    pytest.mark.java,
+    pytest.mark.compat(target="java"),
     pytest.mark.live,
     pytest.mark.usefixtures("live_home"),
     pytest.mark.timeout(1_800),

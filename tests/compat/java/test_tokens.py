@@ -11,7 +11,7 @@ import pytest
 from tests.compat.java import tools
 from tests.support.core.sasl.token_cases import KEYS, cases
 
-pytestmark = [pytest.mark.java, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.compat(target="java"), pytest.mark.timeout(300)]
 
 
 def test_kafka_takes_each_token_for_the_same_user(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from tests.support.live.clusters import LiveCluster
 from tests.support.live.hanging import write_hanging_transaction
 from tests.support.live.transactional_clients import ConfluentKafka, committed
 
-pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.compat(target="java"), pytest.mark.live, pytest.mark.timeout(300)]
 
 
 def rows(cluster: LiveCluster, command: str, *arguments: str) -> list[dict[str, str]]:

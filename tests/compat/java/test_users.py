@@ -14,7 +14,7 @@ from tests.compat.java import tools
 from tests.support.live.authenticating import signs_in
 from tests.support.live.clusters import LiveCluster
 
-pytestmark = [pytest.mark.java, pytest.mark.live, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.compat(target="java"), pytest.mark.live, pytest.mark.timeout(300)]
 
 TOOL = "ConfigCommand"
 SHA_256 = "SCRAM-SHA-256"

@@ -25,7 +25,8 @@ from tests.support.waiting import wait_until
 
 __all__ = ["terminal"]
 
-pytestmark = [pytest.mark.kafkas, pytest.mark.timeout(1200)]  # The first test may wait for Maven.
+# The first test may wait for Maven.
+pytestmark = [pytest.mark.compat(target="kafkas"), pytest.mark.timeout(1200)]
 
 RELEASES = ["2.8.2", "3.6.2", "3.9.1", "4.4.0"]
 HOUR_MS = 3_600_000

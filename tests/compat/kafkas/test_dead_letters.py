@@ -14,7 +14,8 @@ from tests.compat.kafkas.broker import running
 from tests.support.live.killing import read_all
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.kafkas, pytest.mark.timeout(1200)]  # The first test may wait for Maven.
+# The first test may wait for Maven.
+pytestmark = [pytest.mark.compat(target="kafkas"), pytest.mark.timeout(1200)]
 
 ENABLED = {"errors.deadletterqueue.group.enable": "true"}
 SMALL = ENABLED | {"max.message.bytes": "1000"}

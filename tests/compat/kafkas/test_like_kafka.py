@@ -40,7 +40,8 @@ from tests.support.core.coordinators.groups.streams import beat
 from tests.support.waiting import wait_until
 from tests.support.wire.api_gaps import GAPS
 
-pytestmark = [pytest.mark.kafkas, pytest.mark.timeout(1200)]  # The first test may wait for Maven.
+# The first test may wait for Maven.
+pytestmark = [pytest.mark.compat(target="kafkas"), pytest.mark.timeout(1200)]
 
 RELEASES = ["3.6.2", "3.9.1", "4.2.1", "4.3.1", "4.4.0"]
 TOPIC = "orders"

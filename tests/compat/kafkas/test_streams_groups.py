@@ -25,7 +25,8 @@ __all__ = [
     "test_offline_migration_from_a_classic_group_and_back_keeps_the_offsets",
 ]
 
-pytestmark = [pytest.mark.kafkas, pytest.mark.timeout(1200)]  # The first test may wait for Maven.
+# The first test may wait for Maven.
+pytestmark = [pytest.mark.compat(target="kafkas"), pytest.mark.timeout(1200)]
 
 
 @pytest.fixture(scope="module", params=["4.4.0"])

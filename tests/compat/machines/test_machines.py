@@ -19,7 +19,7 @@ from tests.support.live.readme import Reader, line_with
 from tests.support.pages import ROOT
 from tests.test_tidy import tracked
 
-pytestmark = [pytest.mark.machines, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.compat(target="machines"), pytest.mark.timeout(1800)]
 
 NEWEST_PYTHON = "python3.15"
 

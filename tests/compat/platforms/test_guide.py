@@ -25,7 +25,7 @@ from tests.support.pages import DOCS, ROOT
 
 __all__ = ["postgres"]
 
-pytestmark = [pytest.mark.platforms, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.compat(target="platforms"), pytest.mark.timeout(1800)]
 
 IDS = range(1, 51)
 STOP = "kill $! && wait"

@@ -22,7 +22,7 @@ from tests.support.pages import ROOT
 from tests.test_released_names import lost_names
 
 pytestmark = [
-    pytest.mark.previous,
+    pytest.mark.compat(target="previous"),
     pytest.mark.timeout(install.INSTALL_S),
     pytest.mark.usefixtures("live_home"),
 ]

@@ -13,7 +13,7 @@ from kcluster import Cluster
 from tests.compat.previous.test_python_api import HERE, PACKAGE, run_python
 from tests.support.pages import ROOT
 
-pytestmark = [pytest.mark.previous, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.compat(target="previous"), pytest.mark.timeout(1200)]
 
 SEEDS = os.environ.get("KCLUSTER_TEST_SEEDS", "300")
 

@@ -16,7 +16,7 @@ from tests.compat.previous.test_previous_release import RELEASE
 from tests.support.pages import ROOT
 from tests.test_types import WITHOUT_OUR_API, with_typed_fixtures
 
-pytestmark = [pytest.mark.previous, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.compat(target="previous"), pytest.mark.timeout(1200)]
 
 HERE = Path(__file__).parent
 PACKAGE = RELEASE / "package"

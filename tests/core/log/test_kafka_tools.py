@@ -90,7 +90,7 @@ def export(bench: Bench, folder: Path) -> list[Path]:
     return [path for path in paths if path.suffix in suffixes]
 
 
-@pytest.mark.java
+@pytest.mark.compat(target="java")
 @pytest.mark.parametrize("story", ["running", "shut down", "cut and gone on", "crashed"])
 def test_dump_log_segments_reports_no_problem_in_the_files(story: str, tmp_path: Path) -> None:
     jars()
@@ -123,7 +123,7 @@ def test_dump_log_segments_reports_no_problem_in_the_files(story: str, tmp_path:
     assert checked.count("passed sanity check") == sum("index" in path.suffix for path in files)
 
 
-@pytest.mark.java
+@pytest.mark.compat(target="java")
 def test_dump_log_segments_reads_markers_and_aborted_transactions(tmp_path: Path) -> None:
     jars()
     bench = Bench()
@@ -150,7 +150,7 @@ def test_dump_log_segments_reads_markers_and_aborted_transactions(tmp_path: Path
         assert line in output
 
 
-@pytest.mark.java
+@pytest.mark.compat(target="java")
 def test_dump_log_segments_reads_a_compacted_log(tmp_path: Path) -> None:
     jars()
     bench = Bench(compacted_config(segment_bytes=6000, delete_retention_ms=60_000))

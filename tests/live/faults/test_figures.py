@@ -16,7 +16,8 @@ pytestmark = [pytest.mark.live, pytest.mark.usefixtures("live_home")]
 
 CASES = [
     pytest.param(
-        state, marks=pytest.mark.extended if state == State("kill") else pytest.mark.advice
+        state,
+        marks=pytest.mark.extended if state == State("kill") else pytest.mark.long(target="advice"),
     )
     for state in STATES
 ]

@@ -24,7 +24,7 @@ from tests.support.waiting import wait_until
 
 pytestmark = [
     pytest.mark.live,
-    pytest.mark.advice,
+    pytest.mark.long(target="advice"),
     pytest.mark.usefixtures("live_home"),
     pytest.mark.timeout(240),
 ]

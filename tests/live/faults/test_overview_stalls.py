@@ -22,7 +22,7 @@ from tests.support.waiting import wait_until
 
 __all__ = ["terminal"]
 
-pytestmark = [pytest.mark.live, pytest.mark.advice, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.live, pytest.mark.long(target="advice"), pytest.mark.timeout(240)]
 
 TOPIC = "orders"
 PARTITIONS = range(6)

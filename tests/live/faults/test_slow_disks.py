@@ -8,7 +8,11 @@ import pytest
 from tests.support.way_back.lasting.cases import Case, all_cases
 from tests.support.way_back.lasting.run import run_case
 
-pytestmark = [pytest.mark.live, pytest.mark.advice, pytest.mark.usefixtures("live_home")]
+pytestmark = [
+    pytest.mark.live,
+    pytest.mark.long(target="advice"),
+    pytest.mark.usefixtures("live_home"),
+]
 
 
 @pytest.mark.timeout(600)

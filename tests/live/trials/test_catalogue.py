@@ -25,7 +25,7 @@ from tests.support.live.service_shapes import PRINT_STATE
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(1200), pytest.mark.usefixtures("live_home")]
 
-LONG = [pytest.mark.long, pytest.mark.catalogue]
+LONG = [pytest.mark.long(target="catalogue")]
 IN_DATABASE = (
     "rows",
     "unique-rows",

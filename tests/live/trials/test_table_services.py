@@ -60,7 +60,7 @@ SERVICES = {
 """For each service: its exit code, the trials that concern it, and a text of its report."""
 
 IN_CI = ("has-serial-ids", "upserts")
-LONG = [pytest.mark.long, pytest.mark.catalogue]
+LONG = [pytest.mark.long(target="catalogue")]
 
 
 def test_each_service_has_an_exit_code():

@@ -179,7 +179,7 @@ class StepProgram:
 
 
 class Java(StepProgram):
-    marks = (pytest.mark.java,)
+    marks = (pytest.mark.compat(target="java"),)
 
     def __init__(self, bootstrap, stack, directory):
         source = Path(tools.__file__).with_name("TransactionSteps.java")
@@ -188,7 +188,7 @@ class Java(StepProgram):
 
 
 class FranzGo(StepProgram):
-    marks = (pytest.mark.clients, pytest.mark.timeout(install.INSTALL_S))
+    marks = (pytest.mark.compat(target="clients"), pytest.mark.timeout(install.INSTALL_S))
 
     def __init__(self, bootstrap, stack, directory):
         release = replace(LATEST["franz-go"], program="go/franz_transactions.go")
