@@ -62,17 +62,17 @@ test: $(TEST_READY)  ## run a selection of the quick tests, in less than two min
 # The parts run at once, because live tests wait more than they work. Only the imitation of macOS
 # runs alone: it reserves ports in another way, and could take one from a cluster that starts.
 test-all: $(TEST_READY)  ## run all quick tests
-	@SUITE=quick $(PY) -m tests.run part-macos part-core,part-tools,part-front-ends,part-live
+	@SUITE=quick $(PY) -m tests.programs.run part-macos part-core,part-tools,part-front-ends,part-live
 
 test-extended: $(TEST_READY) postgres-package  ## run the slower tests, which CI runs after `make test-all`
-	@SUITE=extended $(PY) -m tests.run part-core,part-tools,part-front-ends part-live
+	@SUITE=extended $(PY) -m tests.programs.run part-core,part-tools,part-front-ends part-live
 
 # Never writes. Types are also checked as on macOS, where some functions are missing.
 check: $(TEST_READY)  ## check formatting, lint, types and the layers of imports
 	$(PY) -m ruff format --check .
 	$(PY) -m ruff check .
 	$(PY) -m mypy --platform linux
-	files=$$($(PY) -m tests.compat.portable.platform_files) && \
+	files=$$($(PY) -m tests.programs.platform_files) && \
 		$(PY) -m mypy --platform darwin --cache-dir .mypy_cache/darwin --follow-imports silent $$files
 	$(BIN)lint-imports --no-logo
 
@@ -169,7 +169,7 @@ test-previous: $(TEST_READY)
 # Each case has a cluster of its own, and mostly waits. A case of the figures also has a TUI and
 # steady clients, so fewer of them run at once.
 test-advice: $(TEST_READY)
-	$(PY) -m pytest -n 12 --maxschedchunk 1 tests/live/faults/test_way_back.py
+	$(PY) -m pytest -n 12 --maxschedchunk 1 tests/live/faults/test_advice.py
 	$(PY) -m pytest -n 4 --maxschedchunk 1 -ra tests/live/faults/test_figures.py
 	$(PY) -m pytest -n 6 --maxschedchunk 1 tests/live/faults/test_overview_stalls.py
 	$(PY) -m pytest -n 3 --maxschedchunk 1 tests/live/faults/test_outage_times.py
@@ -189,7 +189,7 @@ bench-kafka: $(TEST_READY)
 # or the time of a round grow, or when an acknowledged record is lost.
 MINUTES ?= 20
 soak: $(TEST_READY)  ## look for leaks and lost records for MINUTES=20
-	$(PY) -m tests.measure.soak --minutes $(MINUTES)
+	$(PY) -m tests.programs.measure.soak --minutes $(MINUTES)
 
 SEEDS ?= 1000
 FIRST_SEED ?= 1
@@ -199,13 +199,13 @@ sim: $(RUN_READY)  ## run the simulator with SEEDS=1000
 # FUZZ_SECONDS of each target under atheris, then all property tests with new examples:
 # MODEL_EXAMPLES of each model. FUZZ_CORPUS, a directory, keeps what was learnt from run to run.
 fuzz: $(FUZZ_READY)  ## fuzz the decoders, and give the property tests new examples
-	$(PY) -m tests.fuzz.run --seconds $(FUZZ_SECONDS) $(if $(FUZZ_CORPUS),--corpus $(FUZZ_CORPUS))
+	$(PY) -m tests.programs.fuzz --seconds $(FUZZ_SECONDS) $(if $(FUZZ_CORPUS),--corpus $(FUZZ_CORPUS))
 	MODEL_EXAMPLES=$(MODEL_EXAMPLES) $(PY) -m pytest -n 0 --timeout 0 -m hypothesis --hypothesis-profile=random
 
-# TESTS narrows the quick tests without real clusters. OPTIONS are those of tests/mutation/plugin.py.
-FILES ?= $(if $(SINCE),kcluster,$(shell grep ^kcluster tests/mutation/data_guards.txt))
+# TESTS narrows the quick tests without real clusters. OPTIONS are those of tests/programs/mutation/plugin.py.
+FILES ?= $(if $(SINCE),kcluster,$(shell grep ^kcluster tests/programs/mutation/data_guards.txt))
 mutate: $(TEST_READY)  ## show mistakes that tests miss: FILES=... or SINCE=COMMIT, TESTS=...
-	@$(PY) -m pytest -q -p tests.mutation.plugin --suite=quick -m "not live" --assert=plain \
+	@$(PY) -m pytest -q -p tests.programs.mutation.plugin --suite=quick -m "not live" --assert=plain \
 		--tb=native --hypothesis-profile=no-shrinking $(if $(SINCE),--mutate-since=$(SINCE)) \
 		$(addprefix --mutate=,$(FILES)) $(OPTIONS) $(TESTS)
 
@@ -225,7 +225,7 @@ docs: $(DOCS_READY)  ## build the manual as a site with search, in build/site
 # Read the difference before you commit it.
 rewrite: $(TEST_READY)  ## write the generated pages and files, the expected screens and the stories again
 	KCLUSTER_REWRITE=1 $(PY) -m pytest -q tests/test_reference.py tests/test_docs.py \
-		tests/config/test_docs.py tests/sim/test_scripts.py tests/compat/node/test_commonjs.py \
+		tests/config/test_docs.py tests/sim/test_stories.py tests/compat/node/test_commonjs.py \
 		$$(grep -rl --include='test_*.py' assert_golden tests/tui)
 
 lock:  ## write requirements.lock after a change of the dependencies

@@ -27,7 +27,7 @@ from hypothesis import Phase, settings
 
 from kcluster.basics import command_hints, interpreter
 from kcluster.cli.framework import output
-from tests import run
+from tests.programs import run
 from tests.support import forked_python
 
 pytest_plugins = ["tests.suites", "tests.server_logs"]
@@ -111,7 +111,7 @@ def _librdkafka_clients() -> int:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Raise the limit of open files, and report to `tests/run.py` if it has started this process.
+    """Raise the limit of open files, and report to `tests/programs/run.py` if that has started us.
 
     The variable is removed, so that neither workers nor the runs of pytest that tests start report
     as well.

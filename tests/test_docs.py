@@ -150,6 +150,6 @@ def test_every_rule_that_is_cited_is_listed_and_every_listed_one_is_cited() -> N
     listed += re.findall(rf"^- \*\*({RULE.pattern})\*\* ", invariants, re.M)
     assert len(listed) == len(set(listed)) > 30
     sources = [*(ROOT / "kcluster").rglob("*.py"), *(ROOT / "tests").rglob("*.py")]
-    sources += (ROOT / "tests" / "scripts").glob("*.txt")
+    sources += (ROOT / "tests" / "stories").glob("*.txt")
     cited = {rule for path in sources for rule in RULE.findall(path.read_text("utf-8"))}
     assert cited == set(listed)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests import mutation
+from tests.programs import mutation
 
 pytestmark = pytest.mark.extended
 
@@ -52,7 +52,7 @@ def test_count_down(): count_down(3)
 
 @pytest.fixture
 def project(tmp_path: Path) -> Path:
-    shutil.copytree(Path(mutation.__file__).parent, tmp_path / "tests/mutation")
+    shutil.copytree(Path(mutation.__file__).parent, tmp_path / "tests/programs/mutation")
     (tmp_path / "tests/__init__.py").touch()
     (tmp_path / "replicas.py").write_text(CODE)
     (tmp_path / "test_replicas.py").write_text(WEAK_TESTS)
@@ -61,7 +61,7 @@ def project(tmp_path: Path) -> Path:
 
 def mutate(project: Path, *options: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "tests.mutation.plugin", *options],
+        [sys.executable, "-m", "pytest", "-p", "tests.programs.mutation.plugin", *options],
         cwd=project,
         env={**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
         capture_output=True,

@@ -1,4 +1,4 @@
-"""`tests/run.py`, on a Makefile whose tests pass, fail and are skipped."""
+"""`tests/programs/run.py`, on a Makefile whose tests pass, fail and are skipped."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ lint: ; @echo "line too long"; exit 1
 """
 PLUGIN = """
 import os
-from tests import run
+from tests.programs import run
 def pytest_configure(config):
     config.pluginmanager.register(run.Outcomes(os.environ[run.OUTCOMES_VARIABLE]))
 """
@@ -43,7 +43,7 @@ def test_results_are_summed_up_and_each_kind_of_failure_fails_the_run(tmp_path: 
 
     def run(*stages: str) -> tuple[int, str]:
         done = subprocess.run(
-            [sys.executable, "-m", "tests.run", *stages],
+            [sys.executable, "-m", "tests.programs.run", *stages],
             cwd=tmp_path,
             check=False,
             env={"PATH": os.environ["PATH"], **variables},

@@ -100,7 +100,7 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     """Most transactional ids in one partition of `__transaction_state`. Flink uses a new id for
     each subtask and checkpoint (`TransactionNamingStrategy.INCREMENTING`). With 16 subtasks and a
     checkpoint each second, each of 12 partitions gets 115,200 in a day.
-    `tests/measure/transactional_ids.py` measures what they cost."""
+    `tests/programs/measure/transactional_ids.py` measures what they cost."""
     listed_transactional_ids: int = 20_000
     """Most transactional ids in one response to ListTransactions. The broker serves no other
     request while it builds the response."""

@@ -22,7 +22,7 @@ ISOLATION_LEVELS: Final = {"read_uncommitted": 0, "read_committed": READ_COMMITT
 
 Value_co = TypeVar("Value_co", covariant=True)
 
-# The operations of Admin use these three names. `tests.client.generate` gives their methods the
+# The operations of Admin use these three names. `tests.programs.generate` gives their methods the
 # wider types below.
 TopicName: TypeAlias = str
 GroupId: TypeAlias = str

@@ -17,7 +17,7 @@ import pytest
 import kcluster
 from kcluster import client, cluster
 from kcluster.old_names.renamed import NEW_CLASS_NAMES
-from tests.client import generate
+from tests.programs import generate
 
 EXPORTED = {name: getattr(client, name) for name in dir(client)}
 
@@ -54,7 +54,7 @@ def classes(hint: Any) -> Iterator[type]:
 @pytest.mark.extended
 def test_the_generated_methods_are_up_to_date() -> None:
     for path, text in generate.files():
-        assert path.read_text() == text, "run: python -m tests.client.generate"
+        assert path.read_text() == text, "run: python -m tests.programs.generate"
 
 
 @pytest.mark.parametrize("name", generate.CLIENTS)

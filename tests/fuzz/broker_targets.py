@@ -6,7 +6,7 @@ from kcluster.core.turn import Request
 from kcluster.wire.apis import APIS
 from kcluster.wire.codec.frame import SIZE
 from tests.fuzz.inputs import Reader, mended
-from tests.support.core.broker.stage import Stage
+from tests.support.core.broker.harness import BrokerHarness
 
 REQUESTS_MAX = 4
 
@@ -15,9 +15,9 @@ def requests(data: bytes) -> None:
     """First number: a broker of which kind. Then, for each request: which API, which version, a
     part that is its body; records in a body of a Produce have their CRCs mended."""
     reader = Reader(data)
-    stage = Stage()
-    stage.create([1], **({"cleanup_policy": "compact"} if reader.number() & 1 else {}))
-    broker = stage[1]
+    harness = BrokerHarness()
+    harness.create([1], **({"cleanup_policy": "compact"} if reader.number() & 1 else {}))
+    broker = harness[1]
     broker.replies.clear()
     keys = sorted(APIS)
     for correlation in range(REQUESTS_MAX):
@@ -31,7 +31,7 @@ def requests(data: bytes) -> None:
         broker.run(Request(1, memoryview(bytearray(head + _mended_within(body)))))
         if 1 in broker.closed:
             break
-    stage.wait(70_000)
+    harness.wait(70_000)
     for reply in broker.replies:
         for part in reply.parts:
             [size] = SIZE.unpack_from(part)

@@ -28,7 +28,7 @@ from kcluster.sim.disk import SimDisk, SimFile
 from kcluster.wire.records.batches import HEADER, LENGTH_OVERHEAD, has_valid_crc
 from tests.fuzz.inputs import Reader, mended
 from tests.fuzz.wire_targets import replayed
-from tests.support.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
+from tests.support.core.log.harness import DIRECTORY, WALL_MS, LogHarness, batch
 
 CONFIG = LogConfig(segment_bytes=2000, index_interval_bytes=0, retention_ms=-1)
 RESTARTS = (RestartKind.CRASH, RestartKind.CLEAN, RestartKind.LOSSY)
@@ -67,26 +67,26 @@ def partition(data: bytes) -> None:
                 content = mended(content)
             put(disk, f"{DIRECTORY}/{name}", content)
     restart = RESTARTS[(how & 3) % 3]
-    bench = Bench(CONFIG)
-    bench.disk = disk
-    bench.recovery_point = recovery_point
-    bench.log_start_offset = log_start
+    harness = LogHarness(CONFIG)
+    harness.disk = disk
+    harness.recovery_point = recovery_point
+    harness.log_start_offset = log_start
     try:
-        log = bench.reopen(restart, repair=bool(how & 4))
+        log = harness.reopen(restart, repair=bool(how & 4))
     except CorruptLogError:
-        assert not bench.turn.disk, "a refused log is left as it was"
+        assert not harness.turn.disk, "a refused log is left as it was"
         return
-    assert not bench.failed
+    assert not harness.failed
     is_scanned = restart is not RestartKind.CLEAN and recovery_point == 0
     try:
-        stands(bench, log)
-        _goes_on(bench)
+        stands(harness, log)
+        _goes_on(harness)
     except CorruptLogError:
         # Found when it was read: what is believed at the start is checked before it is served.
         assert not is_scanned
 
 
-def stands(bench: Bench, log: PartitionLog) -> None:
+def stands(harness: LogHarness, log: PartitionLog) -> None:
     """What the log says of itself is so."""
     assert 0 <= log.log_start_offset <= log.written_end == log.log_end_offset <= INT64_MAX
     assert log.flushed_end <= log.written_end
@@ -94,7 +94,7 @@ def stands(bench: Bench, log: PartitionLog) -> None:
     assert entries == sorted(entries)
     assert len({start for _, start in entries}) == len(entries)
     assert all(epoch >= 0 and start <= log.log_end_offset for epoch, start in entries)
-    content = bench.content()
+    content = harness.content()
     position = 0
     expected = None
     while position < len(content):
@@ -113,33 +113,33 @@ def stands(bench: Bench, log: PartitionLog) -> None:
         log.verify_segment(segment.base_offset)
 
 
-def _goes_on(bench: Bench) -> None:
+def _goes_on(harness: LogHarness) -> None:
     """It is cut and appended to, and comes back after the next crash as it was."""
-    log = bench.log
+    log = harness.log
     middle = (log.log_start_offset + log.log_end_offset) // 2
-    log.truncate_to(bench.turn, middle)
-    bench.commit()
+    log.truncate_to(harness.turn, middle)
+    harness.commit()
     assert log.log_end_offset <= max(middle, log.log_start_offset)
-    bench.produce(batch(2), max(log.last_epoch, log.epochs.latest, 0))
-    log.roll(bench.turn)
-    bench.produce(batch(1), max(log.last_epoch, 0))
-    bench.commit()
-    assert not bench.failed
+    harness.produce(batch(2), max(log.last_epoch, log.epochs.latest, 0))
+    log.roll(harness.turn)
+    harness.produce(batch(1), max(log.last_epoch, 0))
+    harness.commit()
+    assert not harness.failed
     log.set_high_watermark(log.log_end_offset)
-    log.apply_retention(bench.turn)
-    bench.commit()
+    log.apply_retention(harness.turn)
+    harness.commit()
     before = (
-        bench.content(),
+        harness.content(),
         log.epochs.entries(),
         log.producers.last_batches(),
         log.log_start_offset,
     )
-    bench.log_start_offset = log.log_start_offset
-    bench.recovery_point = 0
-    again = bench.reopen(RestartKind.CRASH)
-    stands(bench, again)
+    harness.log_start_offset = log.log_start_offset
+    harness.recovery_point = 0
+    again = harness.reopen(RestartKind.CRASH)
+    stands(harness, again)
     after = (
-        bench.content(),
+        harness.content(),
         again.epochs.entries(),
         again.producers.last_batches(),
         again.log_start_offset,
@@ -154,19 +154,19 @@ def pushed(data: bytes) -> None:
     batches = reader.rest()
     if choice & 1:
         batches = mended(batches)
-    bench = Bench(CONFIG)
+    harness = LogHarness(CONFIG)
     try:
-        bench.replicate(batches)
+        harness.replicate(batches)
     except CorruptLogError:
-        assert bench.log.log_end_offset == 0
-        assert not bench.turn.disk
+        assert harness.log.log_end_offset == 0
+        assert not harness.turn.disk
         return
-    bench.commit()
-    stands(bench, bench.log)
-    before = bench.content(), bench.log.producers.last_batches()
+    harness.commit()
+    stands(harness, harness.log)
+    before = harness.content(), harness.log.producers.last_batches()
     assert before[0] == batches
-    stands(bench, bench.reopen(RestartKind.CRASH))
-    assert (bench.content(), bench.log.producers.last_batches()) == before
+    stands(harness, harness.reopen(RestartKind.CRASH))
+    assert (harness.content(), harness.log.producers.last_batches()) == before
 
 
 # --- small files --------------------------------------------------------------------------

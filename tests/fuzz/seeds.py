@@ -37,8 +37,8 @@ from kcluster.wire.records.batches import BatchBuilder, Record, build_batch
 from kcluster.wire.records.compression import Compression, compress
 from tests.fuzz.inputs import Writer
 from tests.fuzz.log_targets import CONFIG
-from tests.support.core.broker.stage import fetch, produce
-from tests.support.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
+from tests.support.core.broker.harness import fetch, produce
+from tests.support.core.log.harness import DIRECTORY, WALL_MS, LogHarness, batch
 from tests.support.wire.samples import sample
 
 Seeds = Iterator[bytes]
@@ -279,18 +279,18 @@ def consumer_metadata() -> Seeds:
 
 def _written_partition() -> dict[str, bytes]:
     """Files of two segments, of two epochs, with a producer's snapshot."""
-    bench = Bench(CONFIG)
+    harness = LogHarness(CONFIG)
     for n in range(4):
-        bench.produce(batch(2, producer_id=7, producer_epoch=0, base_sequence=2 * n), n // 2)
-    bench.log.roll(bench.turn)
-    bench.produce(bytearray(build_batch(RECORDS, compression=Compression.GZIP)), 3)
-    bench.produce(batch(1, size=300, producer_id=7, producer_epoch=0, base_sequence=8), 3)
-    bench.commit()
-    bench.shut_down()
+        harness.produce(batch(2, producer_id=7, producer_epoch=0, base_sequence=2 * n), n // 2)
+    harness.log.roll(harness.turn)
+    harness.produce(bytearray(build_batch(RECORDS, compression=Compression.GZIP)), 3)
+    harness.produce(batch(1, size=300, producer_id=7, producer_epoch=0, base_sequence=8), 3)
+    harness.commit()
+    harness.shut_down()
     prefix = DIRECTORY + "/"
     return {
         path.removeprefix(prefix): bytes(file.data)
-        for path, file in bench.disk.files.items()
+        for path, file in harness.disk.files.items()
         if path.startswith(prefix)
     }
 

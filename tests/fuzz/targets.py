@@ -1,8 +1,8 @@
 """The targets by name. Each takes any bytes and must come back in time, or it is a crash.
 
-python -m tests.fuzz.run                    all of them, under atheris
-python -m tests.fuzz.run TARGET             one of them
-python -m tests.fuzz.run TARGET FILE        one input again, without atheris
+python -m tests.programs.fuzz                    all of them, under atheris
+python -m tests.programs.fuzz TARGET             one of them
+python -m tests.programs.fuzz TARGET FILE        one input again, without atheris
 """
 
 from __future__ import annotations

@@ -83,7 +83,7 @@ def test_a_crash_that_was_kept_is_named_by_its_target() -> None:
 
 
 def test_targets_need_no_atheris() -> None:
-    importlib.import_module("tests.fuzz.run")
+    importlib.import_module("tests.programs.fuzz")
     assert "atheris" not in sys.modules
 
 

@@ -40,7 +40,7 @@ from kcluster.wire.records.record_summaries import skim_records
 from kcluster.wire.records.streaming_compression import decompress_pieces
 from tests.fuzz.inputs import Reader, mended
 from tests.support.core.coordinators.fake_log import FakeShardLog
-from tests.support.core.log.bench import TP, WALL_MS
+from tests.support.core.log.harness import TP, WALL_MS
 
 LONG = range(-(1 << 63), 1 << 63)
 

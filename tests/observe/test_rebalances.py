@@ -9,8 +9,8 @@ from kcluster.core import traces as t
 from kcluster.core.coordinators.groups import rebalance_tracking
 from kcluster.wire.bus.events import to_journal_line
 from kcluster.wire.consumer_protocol import Subscription, encode_assignment, encode_subscription
-from tests.support.core.coordinators.groups.consumer.playbook import Heart, Topics
-from tests.support.core.coordinators.groups.playbook import Beat, Join, Leave, Sync, Wait
+from tests.support.core.coordinators.groups.consumer.harness import SendHeartbeat, Topics
+from tests.support.core.coordinators.groups.harness import Beat, Join, Leave, Sync, Wait
 from tests.support.observe.fake_journal import FakeJournal
 from tests.support.observe.rebalances import Traced, assign, history_lines, orders, two_members
 
@@ -110,14 +110,21 @@ def test_an_assignment_that_cannot_be_decoded_counts_as_empty() -> None:
 
 
 def test_with_the_consumer_protocol_only_partitions_that_move_are_unread() -> None:
-    group = Traced().play(Heart("a"), Heart("b"), Wait(100), Heart("a"), Wait(10), Heart("a"))
-    assert group.play(Wait(200), Heart("b")).last() == [
+    group = Traced().play(
+        SendHeartbeat("a"),
+        SendHeartbeat("b"),
+        Wait(100),
+        SendHeartbeat("a"),
+        Wait(10),
+        SendHeartbeat("a"),
+    )
+    assert group.play(Wait(200), SendHeartbeat("b")).last() == [
         "rebalance to generation 2, 2 members, took 310 ms",
         "b joined",
         "orders-2..3 went from a to b, unread for 210 ms",
         "2 of 4 partitions went unread for 210 ms; 2 had no pause",
     ]
-    group.play(Wait(30_000), Heart("a"), Wait(15_000), Wait(1000), Heart("a"))
+    group.play(Wait(30_000), SendHeartbeat("a"), Wait(15_000), Wait(1000), SendHeartbeat("a"))
     assert group.last()[1:3] == [
         "b was removed after 45.0 s without a heartbeat (session timeout)",
         "orders-2..3 went from b to a, unread for 46.0 s",
@@ -125,9 +132,9 @@ def test_with_the_consumer_protocol_only_partitions_that_move_are_unread() -> No
 
 
 def test_new_partitions_are_named_as_the_cause() -> None:
-    group = Traced().play(Heart("a"), Wait(100))
+    group = Traced().play(SendHeartbeat("a"), Wait(100))
     group.journal.coordinator(group.turn.now_ms, t.PartitionsAdded("orders", 4, 6))
-    assert group.play(Topics({"orders": 6}), Heart("a")).last()[1:] == [
+    assert group.play(Topics({"orders": 6}), SendHeartbeat("a")).last()[1:] == [
         "topic orders: 2 partitions added, 6 in total",
         "orders-4..5 went to a",
         "no member had to stop reading",

@@ -36,10 +36,10 @@ from kcluster.sim.mutants.catalog import (
     is_caught,
 )
 from kcluster.sim.mutants.mutant import Mutant, patch
-from tests.support.sim.script import Script
+from tests.support.sim.story_runner import StoryRunner
 
 QUICK_STEPS = 5_000
-SCRIPTS = Path(__file__).parent.parent / "scripts"
+STORY_DIRECTORY = Path(__file__).parent.parent / "stories"
 STORIES = {
     "truncates-without-dialogue": "kip-279-an-older-record-behind-a-newer-epoch",
     "joins-below-epoch-start": "bug-joined-below-the-epoch-start",
@@ -123,10 +123,10 @@ def test_a_mutant_is_caught(name):
 
 @pytest.mark.parametrize("name", STORIES)
 def test_a_mutant_breaks_the_story_of_its_bug(name):
-    story = (SCRIPTS / f"{STORIES[name]}.txt").read_text()
+    story = (STORY_DIRECTORY / f"{STORIES[name]}.txt").read_text()
     with ALL_MUTANTS[name].apply_temporarily():
         try:
-            transcript = Script().run(story)
+            transcript = StoryRunner().run(story)
         except AssertionError:
             # An invariant is violated, or an expectation of the story fails.
             return

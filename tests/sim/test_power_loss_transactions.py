@@ -21,8 +21,8 @@ from kcluster.sim.state_machines import make_broker, make_controller
 from kcluster.wire.messages.api_versions import ApiVersionsRequest
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.records.batches import TRANSACTIONAL
-from tests.support.core.broker.stage import batch, fetch, fetched, produce
-from tests.support.core.broker.transactions_stage import add, end, initialize
+from tests.support.core.broker.harness import batch, fetch, fetched, produce
+from tests.support.core.broker.transactions_harness import add, end, initialize
 from tests.support.power_loss_sweep import Refused, Sweep, committed_values
 
 IDS = 12

@@ -21,7 +21,7 @@ from kcluster.tui.view import View
 from kcluster.tui.widgets.canvas import Canvas
 from kcluster.tui.widgets.dialog import Dialog, Form, FormField, Prompt, confirm_menu
 from tests.support.tui import examples
-from tests.support.tui.picturing import picture, text_of
+from tests.support.tui.screens import picture, text_of
 
 
 def after(keys: Sequence[str], view: View | None = None) -> Top:

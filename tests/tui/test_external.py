@@ -34,7 +34,7 @@ from kcluster.tui.topics import actions
 from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain_text, width_of
 from tests.support.tui.examples import NOON_MS, event
-from tests.support.tui.picturing import assert_golden
+from tests.support.tui.screens import assert_golden
 
 ADDRESS = "kafka.example.com:9092"
 REFUSED = {

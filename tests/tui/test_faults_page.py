@@ -14,7 +14,7 @@ from kcluster.tui.widgets.lines import plain_text
 from kcluster.wire.bus.faults import ActiveFault
 from tests.support.observe.fake_journal import FakeJournal
 from tests.support.tui import examples
-from tests.support.tui.picturing import assert_golden, picture
+from tests.support.tui.screens import assert_golden, picture
 
 SIZES = [(80, 24), (120, 40)]
 

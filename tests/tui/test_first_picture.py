@@ -13,7 +13,7 @@ from kcluster.tui.app import Top
 from kcluster.tui.first_picture import FirstPicture
 from kcluster.tui.terminal.driver import ENTER_ALTERNATE_SCREEN
 from tests.support.tui import examples
-from tests.support.tui.picturing import text_of
+from tests.support.tui.screens import text_of
 
 LEAVE_ALTERNATE_SCREEN = "\x1b[?1049l"
 

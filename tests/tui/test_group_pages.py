@@ -28,7 +28,7 @@ from kcluster.tui.widgets.symbols import ASCII
 from kcluster.wire.bus.monitoring import ShareRange
 from tests.support.observe.shares import HELD, state
 from tests.support.tui import examples, group_examples
-from tests.support.tui.picturing import assert_golden, text_of
+from tests.support.tui.screens import assert_golden, text_of
 
 
 @pytest.fixture(autouse=True)

@@ -20,7 +20,7 @@ from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain_text, width_of
 from tests.support.tui import examples, group_examples
 from tests.support.tui.group_examples import Reading, group, partitions, watched
-from tests.support.tui.picturing import draw
+from tests.support.tui.screens import draw
 
 SIZES = [(60, 16), (80, 24), (120, 36), (160, 48)]
 

@@ -16,7 +16,7 @@ from kcluster.tui.pages.group import GroupDetailPage, RebalanceRows
 from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain_text, width_of
 from kcluster.wire.bus.events import ClusterEvent
-from tests.support.core.coordinators.groups.playbook import Leave
+from tests.support.core.coordinators.groups.harness import Leave
 from tests.support.observe.rebalances import two_members
 from tests.support.tui import examples, group_examples
 

@@ -9,7 +9,7 @@ from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui.overview.traffic_history import TrafficHistory
 from kcluster.tui.pages.help import TERMS
 from tests.support.tui import examples
-from tests.support.tui.picturing import picture
+from tests.support.tui.screens import picture
 from tests.support.tui.written_cluster import ALL, WrittenCluster
 
 TEXTS = {name: text for name, text, only in TERMS if only != "external"}

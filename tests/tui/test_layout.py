@@ -15,7 +15,7 @@ from kcluster.tui.view import View
 from kcluster.wire.bus.faults import ActiveFault
 from tests.support.observe.fake_journal import FakeJournal
 from tests.support.tui import examples, group_examples
-from tests.support.tui.picturing import draw
+from tests.support.tui.screens import draw
 from tests.tui.test_overview import lines_of, row_of, view_of, with_broker
 
 FAULTS = [

@@ -26,7 +26,7 @@ from kcluster.tui.widgets.lines import plain_text
 from kcluster.tui.widgets.symbols import UNICODE
 from kcluster.wire.bus.events import ClusterEvent
 from tests.support.tui import examples
-from tests.support.tui.picturing import assert_golden, text_of
+from tests.support.tui.screens import assert_golden, text_of
 
 LESSONS = read_lessons(SHIPPED / ENGLISH)
 SMALL = (80, 24)

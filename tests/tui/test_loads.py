@@ -17,7 +17,7 @@ from kcluster.tools.chaos.load.status_files import (
 from kcluster.tui.app import LEAVE_RUNNING, Top
 from kcluster.tui.overview.load_figures import LoadState, OtherTerminalLoads
 from tests.support.tui import examples
-from tests.support.tui.picturing import picture, text_of
+from tests.support.tui.screens import picture, text_of
 from tests.support.tui.written_cluster import ALL, BROKERS, WrittenCluster
 
 LOST = PublishedVerdict(

@@ -19,7 +19,7 @@ from kcluster.tui.widgets.lines import key_hints, plain_text, width_of
 from kcluster.wire.bus.events import TYPES
 from kcluster.wire.bus.faults import ActiveFault
 from tests.support.tui import examples
-from tests.support.tui.picturing import draw, picture
+from tests.support.tui.screens import draw, picture
 from tests.tui.test_view import status_at
 
 SIZES = [(80, 24), (120, 36), (160, 50)]

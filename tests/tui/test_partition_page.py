@@ -13,7 +13,7 @@ from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import Line
 from tests.support.tui import examples, logs
 from tests.support.tui.examples import NOON_MS
-from tests.support.tui.picturing import assert_golden, picture
+from tests.support.tui.screens import assert_golden, picture
 
 KILLED = ["broker 2 was fenced 2.3 ms after its process ended", "SIGKILL by kill-broker"]
 HISTORY = PartitionHistory(

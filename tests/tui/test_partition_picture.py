@@ -20,7 +20,7 @@ from kcluster.tui.widgets.lines import plain_text, width_of
 from kcluster.tui.widgets.symbols import ASCII, UNICODE, Symbols
 from tests.support.observe.fake_journal import FakeJournal
 from tests.support.tui import logs
-from tests.support.tui.picturing import assert_golden
+from tests.support.tui.screens import assert_golden
 
 DOWN = ("leader", "in-sync", "down")
 

@@ -19,7 +19,7 @@ from kcluster.tui.widgets.lines import plain_text, width_of
 from kcluster.tui.widgets.symbols import ASCII
 from kcluster.wire.bus.faults import ActiveFault
 from tests.support.tui import examples
-from tests.support.tui.picturing import assert_golden, draw, picture
+from tests.support.tui.screens import assert_golden, draw, picture
 
 FRAME_MS = 100
 

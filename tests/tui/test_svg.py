@@ -13,7 +13,7 @@ from kcluster.tui.app import Top
 from kcluster.tui.terminal.svg import WIDTH, render_svg
 from kcluster.tui.widgets.colours import DARK, LIGHT
 from tests.support.tui import examples
-from tests.support.tui.picturing import draw
+from tests.support.tui.screens import draw
 
 SVG = "{http://www.w3.org/2000/svg}"
 

@@ -9,7 +9,7 @@ import pytest
 from kcluster.basics.partitions import OFFSETS_TOPIC
 from kcluster.wire.bus.faults import ActiveFault
 from tests.support.observe.fake_journal import NOON_MS
-from tests.support.tui.picturing import picture
+from tests.support.tui.screens import picture
 from tests.support.tui.written_cluster import ALL, BROKERS, WrittenCluster
 
 LED_BY_1 = (0, 3)

@@ -1,4 +1,4 @@
-"""The methods of AsyncConsumer that wait. `tests.client.generate` writes this file."""
+"""The methods of AsyncConsumer that wait. `tests.programs.generate` writes this file."""
 
 # The arguments are converted before a method passes them on, which mypy cannot know.
 # mypy: disable-error-code="arg-type"

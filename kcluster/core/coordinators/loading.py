@@ -5,7 +5,7 @@
 
 In `__consumer_offsets`, most records are offsets that a later commit has replaced. Their number
 depends on when the log was last compacted. Skipping them costs much less than applying them
-(`tests/measure/group_load.py`).
+(`tests/programs/measure/group_load.py`).
 """
 
 from __future__ import annotations

@@ -10,7 +10,7 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * Java's part in tests/measure/silent_kill.py. Arguments: address, topic to read, group, topic to
+ * Java's part in tests/programs/measure/silent_kill.py. Arguments: address, topic to read, group, topic to
  * write, records, records per second, timeout of a record in ms.
  *
  * <p>The consumer begins at once, and the producer when a line comes. Each event is a line.

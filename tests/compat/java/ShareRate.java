@@ -12,7 +12,7 @@ import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
 /**
- * Java's part in tests/measure/share_rate.py. Arguments: topic (which is also the group), members.
+ * Java's part in tests/programs/measure/share_rate.py. Arguments: topic (which is also the group), members.
  *
  * <p>For each line "ADDRESS RECORDS" of its input, the members of that cluster read so many records,
  * and it prints the seconds until the last one, and the number of repeated deliveries. The members

@@ -6,7 +6,7 @@ import java.util.Map;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
-/** Java's part in tests/measure/consumer_scale.py. Arguments: address, topic, group, seconds. */
+/** Java's part in tests/programs/measure/consumer_scale.py. Arguments: address, topic, group, seconds. */
 public class SlowConsumer {
     public static void main(String[] arguments) throws Exception {
         Map<String, Object> settings = Map.of(

@@ -14,7 +14,7 @@ from tests.support.scripts.cases import (
     recorded_outcomes,
     scripts_cluster,
 )
-from tests.support.scripts.stage import run_case
+from tests.support.scripts.runner import run_case
 
 __all__ = ["scripts_cluster"]
 

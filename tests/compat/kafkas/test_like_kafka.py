@@ -29,13 +29,13 @@ from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopi
 from kcluster.wire.messages.streams_group_heartbeat import Subtopology, Topology
 from tests.compat.java import tools
 from tests.compat.kafkas.broker import BROKER_ID, ONE_BROKER, Kafka, running
-from tests.support.core.broker.groups_stage import commit as offset_commit
-from tests.support.core.broker.groups_stage import delete as offset_delete
-from tests.support.core.broker.groups_stage import errors_of
-from tests.support.core.broker.groups_stage import join as join_request
+from tests.support.core.broker.groups_harness import commit as offset_commit
+from tests.support.core.broker.groups_harness import delete as offset_delete
+from tests.support.core.broker.groups_harness import errors_of
+from tests.support.core.broker.groups_harness import join as join_request
+from tests.support.core.broker.harness import produce
 from tests.support.core.broker.heartbeats import beat as consumer_beat
-from tests.support.core.broker.shares.stage import beat as share_beat
-from tests.support.core.broker.stage import produce
+from tests.support.core.broker.shares.harness import beat as share_beat
 from tests.support.core.coordinators.groups.streams import beat
 from tests.support.waiting import wait_until
 from tests.support.wire.api_gaps import GAPS

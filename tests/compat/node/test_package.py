@@ -14,7 +14,7 @@ from tests.compat.clients import examples, install
 from tests.compat.clients.releases import Release
 
 pytestmark = [
-    pytest.mark.node,
+    pytest.mark.compat(target="node"),
     pytest.mark.timeout(install.INSTALL_S),
     pytest.mark.usefixtures("live_home"),
 ]

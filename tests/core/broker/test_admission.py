@@ -14,19 +14,19 @@ from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.fetch import FetchRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
-from tests.support.core.broker.stage import Member, Stage, batch, fetch, fetched, produce
+from tests.support.core.broker.harness import BrokerHarness, Member, batch, fetch, fetched, produce
 
 TOOK_MS = 10
 PAUSE_MS = int((TOOK_MS - 0.5) * admission.PAUSE_FACTOR)
 
 
 @pytest.fixture
-def stage() -> Stage:
+def harness() -> BrokerHarness:
     """Every large request takes 10 ms here."""
-    stage = Stage(1)
-    stage.create([1])
-    stage[1].core.parts.admission.stopwatch = itertools.count(0, TOOK_MS * 1_000_000).__next__
-    return stage
+    harness = BrokerHarness(1)
+    harness.create([1])
+    harness[1].core.parts.admission.stopwatch = itertools.count(0, TOOK_MS * 1_000_000).__next__
+    return harness
 
 
 def large(count: int = LIMITS.request_objects - 1) -> FetchRequest:
@@ -43,92 +43,96 @@ def answered(member: Member) -> list[int]:
     return [reply.connection for reply in replies]
 
 
-def test_other_requests_are_served_while_large_ones_wait(stage: Stage) -> None:
-    member = stage[1]
+def test_other_requests_are_served_while_large_ones_wait(harness: BrokerHarness) -> None:
+    member = harness[1]
     for connection in (1, 2, 3):
-        member.asks(large(), 12, connection)
+        member.send_request(large(), 12, connection)
     assert answered(member) == []
-    member.asks(fetch(0, max_wait_ms=0), 12, connection=4)
+    member.send_request(fetch(0, max_wait_ms=0), 12, connection=4)
     assert answered(member) == [4]
-    stage.wait(0)
+    harness.wait(0)
     assert answered(member) == [1], "the first has nobody to wait for"
-    stage.wait(PAUSE_MS - 1)
+    harness.wait(PAUSE_MS - 1)
     assert answered(member) == []
-    stage.wait(1)
+    harness.wait(1)
     assert answered(member) == [2]
-    stage.wait(PAUSE_MS)
+    harness.wait(PAUSE_MS)
     assert answered(member) == [3]
 
 
-def test_a_large_request_waits_after_a_stall_until_the_broker_is_unfenced(stage: Stage) -> None:
-    member = stage[1]
-    member.asks(large(), 12)
+def test_a_large_request_waits_after_a_stall_until_the_broker_is_unfenced(
+    harness: BrokerHarness,
+) -> None:
+    member = harness[1]
+    member.send_request(large(), 12)
     member.run(ProcessStalled(10_000))
-    heartbeat = member.heard(bus.Heartbeat)[-1]
+    heartbeat = member.take_messages(bus.Heartbeat)[-1]
     for is_fenced in (True, False):
         reply = bus.HeartbeatReply(heartbeat.broker_epoch, heartbeat.nonce, is_fenced)
-        member.hears(COORDINATOR, reply)
-        stage.wait(0)
+        member.receive(COORDINATOR, reply)
+        harness.wait(0)
         assert answered(member) == ([] if is_fenced else [1])
 
 
-def test_a_fast_large_request_causes_no_pause(stage: Stage) -> None:
-    stage[1].core.parts.admission.stopwatch = itertools.count(0, admission.HARMLESS_NS).__next__
+def test_a_fast_large_request_causes_no_pause(harness: BrokerHarness) -> None:
+    harness[1].core.parts.admission.stopwatch = itertools.count(0, admission.HARMLESS_NS).__next__
     for connection in (1, 2, 3):
-        stage[1].asks(large(), 12, connection)
-    stage.wait(0)
-    assert answered(stage[1]) == [1, 2, 3]
+        harness[1].send_request(large(), 12, connection)
+    harness.wait(0)
+    assert answered(harness[1]) == [1, 2, 3]
 
 
-def test_a_request_that_names_all_partitions_does_not_wait(stage: Stage) -> None:
+def test_a_request_that_names_all_partitions_does_not_wait(harness: BrokerHarness) -> None:
     enough = LIMITS.ordinary_objects + 2 * len(["the topic", "its partition"])
     names = [MetadataRequestTopic(name=f"t{number}") for number in range(enough + 1)]
-    stage[1].asks(MetadataRequest(topics=names[:-1], allow_auto_topic_creation=False), 9)
-    assert len(stage[1].answer().topics) == enough
-    stage[1].asks(MetadataRequest(topics=names, allow_auto_topic_creation=False), 9)
-    assert not stage[1].answers()
-    stage.wait(0)
-    assert len(stage[1].answer().topics) == enough + 1
+    harness[1].send_request(MetadataRequest(topics=names[:-1], allow_auto_topic_creation=False), 9)
+    assert len(harness[1].answer().topics) == enough
+    harness[1].send_request(MetadataRequest(topics=names, allow_auto_topic_creation=False), 9)
+    assert not harness[1].answers()
+    harness.wait(0)
+    assert len(harness[1].answer().topics) == enough + 1
 
 
-def test_no_request_names_more_than_a_cluster_may_have(stage: Stage) -> None:
-    stage[1].asks(large(LIMITS.cluster_partitions), 12)
-    stage.wait(0)
-    assert fetched(stage[1].answer()).error_code == 0
-    stage[1].asks(large(LIMITS.request_objects), 12)
-    assert stage[1].closed == [1], "with its topic it is one too many"
+def test_no_request_names_more_than_a_cluster_may_have(harness: BrokerHarness) -> None:
+    harness[1].send_request(large(LIMITS.cluster_partitions), 12)
+    harness.wait(0)
+    assert fetched(harness[1].answer()).error_code == 0
+    harness[1].send_request(large(LIMITS.request_objects), 12)
+    assert harness[1].closed == [1], "with its topic it is one too many"
 
 
-def test_requests_after_a_large_one_on_its_connection_are_served_after_it(stage: Stage) -> None:
-    member = stage[1]
-    member.asks(large(), 12, connection=1, correlation=1)
-    member.asks(produce(b"a", acks=1), 9, connection=1, correlation=2)
-    member.asks(large(), 12, connection=1, correlation=3)
-    member.asks(produce(b"b", acks=1), 9, connection=1, correlation=4)
+def test_requests_after_a_large_one_on_its_connection_are_served_after_it(
+    harness: BrokerHarness,
+) -> None:
+    member = harness[1]
+    member.send_request(large(), 12, connection=1, correlation=1)
+    member.send_request(produce(b"a", acks=1), 9, connection=1, correlation=2)
+    member.send_request(large(), 12, connection=1, correlation=3)
+    member.send_request(produce(b"b", acks=1), 9, connection=1, correlation=4)
     assert member.log.log_end_offset == 0
-    stage.wait(0)
+    harness.wait(0)
     assert member.log.log_end_offset == 1
-    stage.wait(PAUSE_MS)
+    harness.wait(PAUSE_MS)
     assert member.log.log_end_offset == 2
     assert answered(member) == [1] * 4
 
 
-def test_waiting_requests_of_a_closed_connection_are_dropped(stage: Stage) -> None:
-    member = stage[1]
-    member.asks(large(), 12, connection=1)
-    member.asks(large(), 12, connection=2)
-    member.hangs_up(1)
-    stage.wait(0)
+def test_waiting_requests_of_a_closed_connection_are_dropped(harness: BrokerHarness) -> None:
+    member = harness[1]
+    member.send_request(large(), 12, connection=1)
+    member.send_request(large(), 12, connection=2)
+    member.disconnect(1)
+    harness.wait(0)
     assert answered(member) == [2]
 
 
 @pytest.mark.parametrize("too_early", [True, False])
 def test_waiting_requests_have_a_limit_in_bytes(
-    stage: Stage, monkeypatch: pytest.MonkeyPatch, *, too_early: bool
+    harness: BrokerHarness, monkeypatch: pytest.MonkeyPatch, *, too_early: bool
 ) -> None:
     limits = type(LIMITS)(held_request_bytes=2500, ordinary_objects=0 if too_early else -10)
     monkeypatch.setattr(admission, "LIMITS", limits)
-    member = stage[1]
+    member = harness[1]
     if too_early:
         member.run(ProcessStalled(10_000))
     for connection in (1, 2, 3):

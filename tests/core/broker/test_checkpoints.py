@@ -13,8 +13,8 @@ from kcluster.core.log import checkpoints as files
 from kcluster.core.log import damage
 from kcluster.core.turn import Replace, Turn
 from kcluster.sim.disk import SimDisk
-from tests.support.core.broker.stage import Stage, produce
-from tests.support.core.broker.wide_topic import recorded_operations, wide_stage, writes_of
+from tests.support.core.broker.harness import BrokerHarness, produce
+from tests.support.core.broker.wide_topic import recorded_operations, wide_harness, writes_of
 
 ORDERS = TopicPartition("orders", 0)
 BRIEF = TopicPartition("brief", 0)
@@ -44,11 +44,11 @@ def test_a_removed_entry_does_not_come_back_after_a_power_failure() -> None:
 
 
 def test_logs_that_are_truncated_in_one_turn_share_a_write_that_precedes_them() -> None:
-    stage = wide_stage(brokers=1, partitions=30)
+    harness = wide_harness(brokers=1, partitions=30)
     with recorded_operations() as operations:
-        for replica in stage[1].core.replicas.values():
-            replica.log.truncate_to(stage[1].turn, 0)
-        stage[1].run()
+        for replica in harness[1].core.replicas.values():
+            replica.log.truncate_to(harness[1].turn, 0)
+        harness[1].run()
     for path in (files.RECOVERY_POINTS, files.HIGH_WATERMARKS):
         [write] = writes_of(operations, path)
         assert write.durable
@@ -57,19 +57,19 @@ def test_logs_that_are_truncated_in_one_turn_share_a_write_that_precedes_them() 
 
 
 def test_all_logs_that_share_a_failed_write_go_offline() -> None:
-    stage = wide_stage(brokers=1, partitions=3)
-    first, second, third = stage[1].core.replicas.values()
-    stage[1].disk.fail_next[files.HIGH_WATERMARKS] = errno.EIO
-    first.log.truncate_to(stage[1].turn, 0)
-    third.log.truncate_to(stage[1].turn, 0)
-    stage[1].run()
+    harness = wide_harness(brokers=1, partitions=3)
+    first, second, third = harness[1].core.replicas.values()
+    harness[1].disk.fail_next[files.HIGH_WATERMARKS] = errno.EIO
+    first.log.truncate_to(harness[1].turn, 0)
+    third.log.truncate_to(harness[1].turn, 0)
+    harness[1].run()
     assert first.offline and third.offline
     assert not second.offline
 
 
 def test_a_periodic_write_between_two_truncations_does_not_undo_the_second() -> None:
-    stage = wide_stage(brokers=1, partitions=2)
-    broker = stage[1]
+    harness = wide_harness(brokers=1, partitions=2)
+    broker = harness[1]
     first, second = broker.core.replicas.values()
     first.log.truncate_to(broker.turn, 0)
     # The first log still has its high watermark, so this write differs from the one before.
@@ -82,26 +82,26 @@ def test_a_periodic_write_between_two_truncations_does_not_undo_the_second() -> 
 
 def test_a_start_lowers_the_offsets_of_damaged_logs_after_it_has_marked_them_all() -> None:
     """After a crash in between, only the old offsets would show that these logs lack records."""
-    stage = wide_stage(brokers=1, partitions=3)
-    for replica in stage[1].core.replicas.values():
-        stage[1].disk.perform(Replace(replica.log.chain.active.path, b""))
+    harness = wide_harness(brokers=1, partitions=3)
+    for replica in harness[1].core.replicas.values():
+        harness[1].disk.perform(Replace(replica.log.chain.active.path, b""))
     with recorded_operations() as operations:
-        stage.restart(1)
+        harness.restart(1)
     [write] = writes_of(operations, files.RECOVERY_POINTS)
     earlier = operations[: operations.index(write)]
-    for tp in stage[1].core.replicas:
+    for tp in harness[1].core.replicas:
         assert writes_of(earlier, f"{tp}/{damage.FILE_NAME}")
 
 
 def test_the_first_roll_of_a_large_log_finds_its_start_on_disk_and_waits_for_no_sync() -> None:
-    stage = Stage(1)
-    stage.create([1])
-    while stage[1].log.size_bytes < LARGE_SEGMENT_BYTES:
-        stage[1].asks(produce(bytes(1_000_000)), 9)
-    stage.wait(PROBE_INTERVAL_MS)
+    harness = BrokerHarness(1)
+    harness.create([1])
+    while harness[1].log.size_bytes < LARGE_SEGMENT_BYTES:
+        harness[1].send_request(produce(bytes(1_000_000)), 9)
+    harness.wait(PROBE_INTERVAL_MS)
     with recorded_operations() as operations:
-        stage[1].log.roll(stage[1].turn)
-        stage[1].run()
+        harness[1].log.roll(harness[1].turn)
+        harness[1].run()
     assert not [write for write in operations if isinstance(write, Replace) and write.durable]
-    stage[1].disk.lose_power()
-    assert files.parse_offsets(stage[1].disk.read(files.LOG_STARTS, 0, 1000)) == {ORDERS: 0}
+    harness[1].disk.lose_power()
+    assert files.parse_offsets(harness[1].disk.read(files.LOG_STARTS, 0, 1000)) == {ORDERS: 0}

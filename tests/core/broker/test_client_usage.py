@@ -19,15 +19,15 @@ from kcluster.wire.messages.list_offsets import (
     ListOffsetsRequest,
     ListOffsetsTopic,
 )
+from tests.support.core.broker.harness import BrokerHarness, Member, batch, fetch, produce
 from tests.support.core.broker.request_faults import set_faults
-from tests.support.core.broker.stage import Member, Stage, batch, fetch, produce
 
 
 @pytest.fixture
 def leader() -> Member:
-    stage = Stage()
-    stage.create([1])
-    return stage[1]
+    harness = BrokerHarness()
+    harness.create([1])
+    return harness[1]
 
 
 def described(leader: Member) -> ClientConnection:
@@ -36,7 +36,7 @@ def described(leader: Member) -> ClientConnection:
 
 def test_settings_and_topics_are_noted_also_of_requests_that_fail(leader: Member) -> None:
     set_faults(leader, RequestFault(error=ErrorCode.NOT_LEADER_OR_FOLLOWER))
-    leader.asks(replace(fetch(0), isolation_level=1), 12)
+    leader.send_request(replace(fetch(0), isolation_level=1), 12)
     client_connection = described(leader)
     assert (
         client_connection.acks,
@@ -47,7 +47,9 @@ def test_settings_and_topics_are_noted_also_of_requests_that_fail(leader: Member
         "read_committed",
         ["orders"],
     )
-    leader.asks(produce(data=batch(b"a", producer_id=7, producer_epoch=0, base_sequence=0)), 9)
+    leader.send_request(
+        produce(data=batch(b"a", producer_id=7, producer_epoch=0, base_sequence=0)), 9
+    )
     client_connection = described(leader)
     assert (
         client_connection.acks,
@@ -59,11 +61,11 @@ def test_settings_and_topics_are_noted_also_of_requests_that_fail(leader: Member
 def test_topics_that_do_not_exist_and_those_beyond_the_bound_are_not_noted(leader: Member) -> None:
     request = produce(b"a", acks=1)
     request.topic_data[0].name = "unknown"
-    leader.asks(request, 9)
+    leader.send_request(request, 9)
     assert (described(leader).acks, described(leader).writes_to) == (1, [])
     written_topics = leader.core.context.connections.by_number[1].writes_to
     written_topics |= dict.fromkeys(map(str, range(client_usage.TOPICS_MAX)))
-    leader.asks(produce(b"a"), 9)
+    leader.send_request(produce(b"a"), 9)
     assert "orders" not in described(leader).writes_to
 
 
@@ -77,22 +79,22 @@ def test_only_a_client_that_closes_after_one_record_is_single_use(
     if story == "no response":
         set_faults(leader, RequestFault(no_answer=True))
     elif story == "fault":
-        leader.hears(SUPERVISOR, SetFaults(1, {1: ClientFault([], "", close=True)}))
+        leader.receive(SUPERVISOR, SetFaults(1, {1: ClientFault([], "", close=True)}))
     elif story == "reconnected":
         data = batch(b"a", producer_id=7, producer_epoch=0, base_sequence=5)
     for _ in range(2 if story == "two requests" else 1):  # the second takes the fast path
-        leader.asks(produce(data=data), 9)
+        leader.send_request(produce(data=data), 9)
     if story == "idle":
-        leader.stage.wait(client_usage.SINGLE_USE_MS)
-    leader.hangs_up()
+        leader.harness.wait(client_usage.SINGLE_USE_MS)
+    leader.disconnect()
     [closed] = leader.core.context.connections.closed
     assert closed.is_single_use == (story == "one")
 
 
 def test_only_the_last_closed_connections_are_remembered(leader: Member) -> None:
     for number in range(1, CLOSED_MAX + 2):
-        leader.asks(produce(b"a"), 9, connection=number)
-        leader.hangs_up(number)
+        leader.send_request(produce(b"a"), 9, connection=number)
+        leader.disconnect(number)
     assert [connection.number for connection in leader.core.context.connections.closed] == list(
         range(2, CLOSED_MAX + 2)
     )
@@ -105,8 +107,8 @@ def list_offsets(timestamp: int) -> ListOffsetsRequest:
 
 def test_a_client_polls_a_topic_once_it_has_requested_its_end_three_times(leader: Member) -> None:
     for timestamp in (EARLIEST, EARLIEST, LATEST, LATEST):
-        leader.asks(list_offsets(timestamp), 7)
+        leader.send_request(list_offsets(timestamp), 7)
     assert described(leader).polls_offsets_of == []
-    leader.asks(list_offsets(LATEST), 7)
+    leader.send_request(list_offsets(LATEST), 7)
     assert described(leader).polls_offsets_of == ["orders"]
     assert described(leader).reads_from == []

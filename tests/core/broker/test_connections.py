@@ -12,14 +12,14 @@ from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.api_versions import ApiVersionsRequest
 from kcluster.wire.messages.metadata import MetadataRequest
-from tests.support.core.broker.stage import Member, Stage
+from tests.support.core.broker.harness import BrokerHarness, Member
 
 
 @pytest.fixture
 def broker() -> Member:
-    stage = Stage(1)
-    stage.create([1])
-    return stage[1]
+    harness = BrokerHarness(1)
+    harness.create([1])
+    return harness[1]
 
 
 def asks(broker: Member, connection: int, client_id: str | None, software: str = "") -> None:
@@ -29,8 +29,8 @@ def asks(broker: Member, connection: int, client_id: str | None, software: str =
 
 
 def described(broker: Member) -> list[monitoring.ClientConnection]:
-    broker.hears(-3, monitoring.DescribeConnections(5))
-    [response] = broker.heard(monitoring.Connections)
+    broker.receive(-3, monitoring.DescribeConnections(5))
+    [response] = broker.take_messages(monitoring.Connections)
     assert response.request == 5
     connections: list[monitoring.ClientConnection] = response.connections
     return connections
@@ -46,15 +46,15 @@ def test_a_connection_has_its_client_id_and_its_software_until_it_ends(broker: M
         first,
         monitoring.ClientConnection(2, "127.0.0.1", "", user="ANONYMOUS"),
     ]
-    broker.asks(MetadataRequest(topics=None), 9, connection=1)
+    broker.send_request(MetadataRequest(topics=None), 9, connection=1)
     assert described(broker)[0] == first, "later requests do not say it again"
-    broker.hangs_up(1)
+    broker.disconnect(1)
     assert [connection.number for connection in described(broker)] == [2]
 
 
 def test_clients_on_zeromq_are_not_described(broker: Member) -> None:
     frame = b"".join(request_frame(ApiVersionsRequest(), 0, 7, "command"))[4:]
-    broker.hears(-10, bus.KafkaRequest(), frame)
+    broker.receive(-10, bus.KafkaRequest(), frame)
     assert described(broker) == []
 
 
@@ -72,6 +72,6 @@ def test_only_the_newest_connections_are_described_and_long_names_are_cut(
 
 
 def test_a_client_on_zeromq_learns_that_its_connection_is_closed(broker: Member) -> None:
-    broker.hears(-10, bus.KafkaRequest(), b"no request of Kafka's protocol")
-    assert broker.heard(bus.KafkaResponse) == [bus.KafkaResponse()]
-    assert broker.stage.payloads[-1] == []
+    broker.receive(-10, bus.KafkaRequest(), b"no request of Kafka's protocol")
+    assert broker.take_messages(bus.KafkaResponse) == [bus.KafkaResponse()]
+    assert broker.harness.payloads[-1] == []

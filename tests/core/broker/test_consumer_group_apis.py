@@ -20,7 +20,7 @@ from kcluster.wire.messages.leave_group import LeaveGroupRequest, MemberIdentity
 from kcluster.wire.messages.list_groups import ListGroupsRequest
 from kcluster.wire.messages.offset_delete import OffsetDeleteRequest
 from kcluster.wire.messages.offset_fetch import OffsetFetchRequest
-from tests.support.core.broker.groups_stage import (
+from tests.support.core.broker.groups_harness import (
     Groups,
     commit,
     delete,
@@ -31,10 +31,10 @@ from tests.support.core.broker.groups_stage import (
     sync,
     versions,
 )
+from tests.support.core.broker.harness import TOPIC_ID
 from tests.support.core.broker.heartbeats import beat
-from tests.support.core.broker.shares.stage import Queue
-from tests.support.core.broker.shares.stage import beat as share_beat
-from tests.support.core.broker.stage import TOPIC_ID
+from tests.support.core.broker.shares.harness import Queue
+from tests.support.core.broker.shares.harness import beat as share_beat
 
 
 def owning(*partitions: int) -> list[TopicPartitions]:
@@ -192,9 +192,9 @@ def test_a_group_is_not_reported_as_missing_before_its_deletion_is_committed() -
     groups.ask(beat(epoch=-1), 1)
     groups.say(DeleteGroupsRequest(groups_names=["g"]), 2)
     groups.say(ConsumerGroupDescribeRequest(group_ids=["g"]), 1)
-    assert groups.stage[1].answers() == []
+    assert groups.harness[1].answers() == []
     groups.settle()
-    [described] = groups.stage[1].answers()[-1].groups
+    [described] = groups.harness[1].answers()[-1].groups
     assert described.error_message == "Group g not found."
 
 
@@ -205,7 +205,7 @@ def test_a_group_is_not_reported_as_missing_when_its_deletion_may_be_lost() -> N
     groups.say(DeleteGroupsRequest(groups_names=["g"]), 2)
     groups.say(ConsumerGroupDescribeRequest(group_ids=["g"]), 1)
     groups.lead(2)
-    [described] = groups.stage[1].answers()[-1].groups
+    [described] = groups.harness[1].answers()[-1].groups
     assert (described.error_code, described.error_message) == (ErrorCode.NOT_COORDINATOR, None)
 
 
@@ -278,7 +278,7 @@ def test_a_classic_member_joins_in_each_version() -> None:
 
 def test_new_partitions_are_assigned_with_the_next_heartbeat() -> None:
     groups = consumers()
-    groups.stage.dictate(
+    groups.harness.commit_metadata(
         r.PartitionChanged(
             topic_id=TOPIC_ID,
             partition=2,
@@ -310,7 +310,7 @@ def test_the_next_coordinator_continues_with_the_same_state() -> None:
 
 def test_changed_settings_of_a_group_apply_from_the_next_heartbeat_on() -> None:
     groups = consumers()
-    groups.stage.dictate(
+    groups.harness.commit_metadata(
         r.ConfigChanged(32, "g", "consumer.heartbeat.interval.ms", "1000"),
         r.ConfigChanged(32, "g", "consumer.session.timeout.ms", "7000"),
         # This is below the minimum of the brokers, which is then used, as in Kafka.
@@ -319,9 +319,9 @@ def test_changed_settings_of_a_group_apply_from_the_next_heartbeat_on() -> None:
     assert groups.ask(beat(epoch=2), 1).heartbeat_interval_ms == 1000
     other = beat(group_id="other")
     assert groups.ask(other, 1).heartbeat_interval_ms == 500
-    groups.stage.wait(6900)
+    groups.harness.wait(6900)
     assert len(groups.shard().find_consumer_group("g").members) == 1
-    groups.stage.wait(600)
+    groups.harness.wait(600)
     assert len(groups.shard().find_consumer_group("g").members) == 0
     assert len(groups.shard().find_consumer_group("other").members) == 1
 
@@ -359,8 +359,8 @@ def test_the_first_member_gets_the_epoch_of_the_release(settings: Any, epoch: in
 def test_a_group_that_was_stored_with_epoch_1_continues_from_there() -> None:
     groups = Groups(like_kafka="4.2")
     assert groups.ask(beat(), 1).member_epoch == 1
-    del groups.stage.settings["like.kafka"]
-    groups.stage.restart(1, "clean")
+    del groups.harness.settings["like.kafka"]
+    groups.harness.restart(1, "clean")
     groups.lead(1)
     response = groups.ask(beat(epoch=1, topic_partitions=owning(0, 1)), 1)
     assert (response.error_code, response.member_epoch, response.assignment) == (0, 1, None)

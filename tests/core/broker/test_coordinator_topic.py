@@ -12,7 +12,7 @@ from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpo
 from kcluster.core.metadata import records as r
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.records.batches import Record, build_batch
-from tests.support.core.broker.groups_stage import (
+from tests.support.core.broker.groups_harness import (
     OFFSETS,
     OFFSETS_ID,
     Groups,
@@ -20,13 +20,13 @@ from tests.support.core.broker.groups_stage import (
     errors_of,
     fetch,
 )
-from tests.support.core.broker.stage import Stage, values_of
+from tests.support.core.broker.harness import BrokerHarness, values_of
 
 
 def test_an_id_is_served_by_the_shard_of_its_partition() -> None:
-    stage = Stage(2)
+    harness = BrokerHarness(2)
     placement = r.GroupHashScheme.ABSOLUTE_HASH
-    stage.dictate(
+    harness.commit_metadata(
         r.TopicCreated(OFFSETS_TOPIC, OFFSETS_ID, placement),
         *[
             r.PartitionChanged(
@@ -41,16 +41,16 @@ def test_an_id_is_served_by_the_shard_of_its_partition() -> None:
             for index in range(12)
         ],
     )
-    stage.deliver()
-    stage.wait(1)
-    groups = stage[1].core.context.groups
+    harness.deliver()
+    harness.wait(1)
+    groups = harness[1].core.context.groups
     assert sorted(groups.shards) == [0, 2, 4, 6, 8, 10]
     outcomes: list[Any] = []
     for number in range(40):
         id = f"group-{number}"
         partition = partition_of(id, 12, placement)
         groups.run_on_shard(
-            stage[1].turn,
+            harness[1].turn,
             id,
             lambda turn, shard: outcomes.append(shard.log.tp.partition),
             lambda turn, error: outcomes.append(error),
@@ -60,7 +60,7 @@ def test_an_id_is_served_by_the_shard_of_its_partition() -> None:
 
 def test_all_replicas_know_the_producer_of_a_coordinators_transaction() -> None:
     groups = Groups(3)
-    leader = groups.stage[1]
+    leader = groups.harness[1]
     error_codes: list[ErrorCode] = []
     leader.turn.now_ms, leader.turn.wall_ms = leader.clock()
     groups.shard().append(
@@ -73,7 +73,7 @@ def test_all_replicas_know_the_producer_of_a_coordinators_transaction() -> None:
     groups.settle()
     assert error_codes == [ErrorCode.NONE]
     last_batches = [
-        groups.stage[id].core.replicas[OFFSETS].log.producers.last_batches() for id in (1, 2, 3)
+        groups.harness[id].core.replicas[OFFSETS].log.producers.last_batches() for id in (1, 2, 3)
     ]
     assert last_batches == [{7: (3, [(0, 0, 0, 0, 5)])}] * 3
 
@@ -85,7 +85,7 @@ def test_the_log_of_an_earlier_leader_epoch_appends_and_confirms_nothing(next_le
     groups.ask(commit(), 9)
     old_log = groups.shard().log
     groups.lead(next_leader)
-    turn = groups.stage[1].turn
+    turn = groups.harness[1].turn
     with pytest.raises(ApiError, match="NOT_LEADER_OR_FOLLOWER"):
         old_log.append(turn, build_batch([Record(b"value", b"key")]))
     error_codes: list[ErrorCode] = []
@@ -97,7 +97,7 @@ def test_a_coordinators_batch_is_pushed_to_a_follower_once() -> None:
     groups = Groups(2)
     for offset in (5, 6):
         groups.say(commit(offset=offset), 9)
-    pushed = [b"".join(payload) for _, _, _, payload in groups.stage.wires]
+    pushed = [b"".join(payload) for _, _, _, payload in groups.harness.wires]
     assert [[record.offset for record in values_of(data)] for data in pushed] == [[0], [1]]
 
 
@@ -111,7 +111,7 @@ def test_a_coordinator_writes_no_batch_above_the_size_limit_of_its_topic() -> No
 
 def test_nobody_coordinates_an_id_while_the_topic_has_no_partitions_yet() -> None:
     """INV-21. A broker may apply the records of a new topic in several turns."""
-    stage = Stage()
-    stage.dictate(r.TopicCreated(OFFSETS_TOPIC, OFFSETS_ID))
-    stage[1].asks(fetch(9), 9)
-    assert errors_of(stage[1].answer()) == {ErrorCode.NOT_COORDINATOR}
+    harness = BrokerHarness()
+    harness.commit_metadata(r.TopicCreated(OFFSETS_TOPIC, OFFSETS_ID))
+    harness[1].send_request(fetch(9), 9)
+    assert errors_of(harness[1].answer()) == {ErrorCode.NOT_COORDINATOR}

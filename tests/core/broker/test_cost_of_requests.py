@@ -19,7 +19,7 @@ from kcluster.core.broker.periodic_tasks import PROBE_INTERVAL_MS
 from kcluster.core.turn import MessageReceived, Request, run_turn
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
-from tests.support.core.broker.stage import Member, Stage, fetch, produce
+from tests.support.core.broker.harness import BrokerHarness, Member, fetch, produce
 
 pytestmark = [
     pytest.mark.skipif(
@@ -46,14 +46,14 @@ class Counted:
     """Three brokers. Their turns are counted, and what the simulated disk and network do is not."""
 
     def __init__(self) -> None:
-        self.stage = Stage(3)
-        self.stage.create([1, 2, 3])
-        self.stage.deliver()
+        self.harness = BrokerHarness(3)
+        self.harness.create([1, 2, 3])
+        self.harness.deliver()
         self.calls = {id: Calls() for id in (1, 2, 3)}
         self.messages = 0
         self.turns = 0
         self.mail: list[tuple[int, Any]] = []
-        for member in self.stage.members.values():
+        for member in self.harness.members.values():
             self._replace_world(member)
 
     def _replace_world(self, member: Member) -> None:
@@ -103,21 +103,21 @@ class Counted:
                     bus.encode(bus.Envelope(source, 1, send.target, 1, send.message))
                 )
                 self.run(
-                    self.stage[send.target], MessageReceived(source, 1, message.message, payload)
+                    self.harness[send.target], MessageReceived(source, 1, message.message, payload)
                 )
 
     def let_pass(self, ms: int) -> None:
         """Let time pass on all brokers, with the timers that are due."""
         for _ in range(ms):
-            self.stage.now_ms += 1
-            for member in self.stage.members.values():
-                while member.timers and member.timers[0][0] <= self.stage.now_ms:
+            self.harness.now_ms += 1
+            for member in self.harness.members.values():
+                while member.timers and member.timers[0][0] <= self.harness.now_ms:
                     self.run(member, heapq.heappop(member.timers)[2])
             self.exchange()
 
     def measure(self, frames: list[bytes]) -> dict[str, float]:
         """What one request costs when all of these arrive at once, again and again."""
-        leader = self.stage[1]
+        leader = self.harness[1]
         for number in range(ROUNDS + 2):
             if number == 2:
                 # The first round is served in the general way, and code is generated.
@@ -125,8 +125,8 @@ class Counted:
                 self.messages = 0
             self.run(leader, *(Request(1, memoryview(bytearray(frame))) for frame in frames))
             self.exchange()
-            self.stage.now_ms += 1
-            while leader.timers and leader.timers[0][0] <= self.stage.now_ms:
+            self.harness.now_ms += 1
+            while leader.timers and leader.timers[0][0] <= self.harness.now_ms:
                 self.run(leader, heapq.heappop(leader.timers)[2])
             self.exchange()
         requests = ROUNDS * len(frames)
@@ -160,7 +160,7 @@ def test_a_request_stays_within_its_budget(
     counted = Counted()
     if in_flight == 1 and version == 12:
         counted.measure([frame_of(produce(*VALUES), 9)])
-        counted.stage[1].replies.clear()
+        counted.harness[1].replies.clear()
     costs = counted.measure([frame_of(request_, version)] * in_flight)
     over = {
         name: (round(cost, 2), max_cost)
@@ -172,7 +172,7 @@ def test_a_request_stays_within_its_budget(
 
 def test_a_record_that_arrives_alone_wakes_brokers_few_times() -> None:
     counted = Counted()
-    leader = counted.stage[1]
+    leader = counted.harness[1]
 
     def one_record(offset: int) -> None:
         """A consumer that waits for it receives it, and waits for the next one."""

@@ -8,16 +8,16 @@ from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
 from kcluster.core import traces
 from kcluster.core.metadata import records as r
 from kcluster.wire.bus import servers as bus
-from tests.support.core.broker.stage import Member, Stage, produce
+from tests.support.core.broker.harness import BrokerHarness, Member, produce
 
 
-def with_record(value: bytes, cluster_id: str = "ours") -> Stage:
-    stage = Stage(2)
-    stage.dictate(r.ClusterCreated(cluster_id))
-    stage.create([1, 2], min_insync_replicas="1")
-    stage[1].asks(produce(value), 9)
-    stage.deliver()
-    return stage
+def with_record(value: bytes, cluster_id: str = "ours") -> BrokerHarness:
+    harness = BrokerHarness(2)
+    harness.commit_metadata(r.ClusterCreated(cluster_id))
+    harness.create([1, 2], min_insync_replicas="1")
+    harness[1].send_request(produce(value), 9)
+    harness.deliver()
+    return harness
 
 
 @pytest.mark.parametrize(
@@ -29,40 +29,40 @@ def test_only_a_log_of_an_earlier_run_or_another_cluster_is_copied_again(
 ) -> None:
     """Both logs have the same offsets and epochs, so a truncation would find no difference."""
     other = with_record(b"other", cluster_id)[2]
-    other.hears(SUPERVISOR, bus.Stop(False))
-    stage = with_record(b"current")
-    stage.kill(2)
-    stage.change(isr=[1])
-    stage.members[2] = Member(stage, id=2, incarnation=2, disk=other.disk, restart="clean")
-    stage[2].run()
+    other.receive(SUPERVISOR, bus.Stop(False))
+    harness = with_record(b"current")
+    harness.kill(2)
+    harness.change(isr=[1])
+    harness.members[2] = Member(harness, id=2, incarnation=2, disk=other.disk, restart="clean")
+    harness[2].run()
     registered = bus.Registered(
-        incarnation=2, broker_epoch=9, metadata_offset=stage.offset, has_old_files=has_old_files
+        incarnation=2, broker_epoch=9, metadata_offset=harness.offset, has_old_files=has_old_files
     )
-    stage[2].hears(COORDINATOR, registered, r.encode_all(stage.records))
-    stage.deliver()
-    assert stage[2].records() == [value]
+    harness[2].receive(COORDINATOR, registered, r.encode_all(harness.records))
+    harness.deliver()
+    assert harness[2].records() == [value]
 
 
 def test_a_follower_keeps_a_committed_record_where_its_leader_has_one_of_an_older_epoch() -> None:
-    stage = with_record(b"a")
-    stage[1].asks(produce(b"only on broker 1"), 9)
-    stage.change(leader=2, isr=[2])
-    stage[2].asks(produce(b"committed"), 9)
-    stage.change(isr=[1, 2])
-    stage[2].asks(produce(b"uncommitted"), 9)
-    stage.wires.clear()
-    stage.change(leader=1)
-    stage.deliver()
-    assert stage[2].records()[:2] == [b"a", b"committed"]
-    assert [warning.text for warning in stage[2].traced(traces.Warned)] == [
+    harness = with_record(b"a")
+    harness[1].send_request(produce(b"only on broker 1"), 9)
+    harness.change(leader=2, isr=[2])
+    harness[2].send_request(produce(b"committed"), 9)
+    harness.change(isr=[1, 2])
+    harness[2].send_request(produce(b"uncommitted"), 9)
+    harness.wires.clear()
+    harness.change(leader=1)
+    harness.deliver()
+    assert harness[2].records()[:2] == [b"a", b"committed"]
+    assert [warning.text for warning in harness[2].traced(traces.Warned)] == [
         "orders-0: kept the committed records from offset 1 to 1, which leader 1 lacked"
     ]
 
 
 def test_a_leader_reports_a_member_of_the_elr_that_lacks_committed_records() -> None:
-    stage = with_record(b"a")
-    stage.kill(2)
-    stage.change(isr=[1], elr=[2])
-    stage.start(2, incarnation=2)  # Its disk is empty.
-    stage.deliver()
-    assert [report.broker_id for report in stage[1].heard(bus.RecordsMissing)] == [2]
+    harness = with_record(b"a")
+    harness.kill(2)
+    harness.change(isr=[1], elr=[2])
+    harness.start(2, incarnation=2)  # Its disk is empty.
+    harness.deliver()
+    assert [report.broker_id for report in harness[1].take_messages(bus.RecordsMissing)] == [2]

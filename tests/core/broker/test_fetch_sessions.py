@@ -26,9 +26,16 @@ from kcluster.wire.messages.fetch import FetchPartition, FetchRequest, FetchTopi
 from kcluster.wire.records.batches import TRANSACTIONAL
 from kcluster.wire.security import Security
 from tests.support.core.broker.fast_path import accounting_of, check_agreement
+from tests.support.core.broker.harness import (
+    TOPIC_ID,
+    BrokerHarness,
+    Member,
+    batch,
+    produce,
+    values_of,
+)
 from tests.support.core.broker.markers import marker
 from tests.support.core.broker.request_faults import set_faults
-from tests.support.core.broker.stage import TOPIC_ID, Member, Stage, batch, produce, values_of
 from tests.support.core.broker.trimming import filled, trim
 
 NOT_FOUND = ErrorCode.FETCH_SESSION_ID_NOT_FOUND
@@ -59,7 +66,7 @@ class Reader:
             forgotten_topics_data=[ForgottenTopic("orders", TOPIC_ID, [i]) for i in forget],
         )
         request = msgspec.structs.replace(request, **fields)
-        self.broker.asks(
+        self.broker.send_request(
             request, self.version, self.connection, origin=RequestOrigin(user=self.user)
         )
 
@@ -91,10 +98,10 @@ class Reader:
         return self
 
 
-def single(partitions: int = 3, security: Security | None = None, **settings: str) -> Stage:
-    stage = Stage(1, security or Security(), **settings)
-    stage.create([1])
-    stage.dictate(
+def single(partitions: int = 3, security: Security | None = None, **settings: str) -> BrokerHarness:
+    harness = BrokerHarness(1, security or Security(), **settings)
+    harness.create([1])
+    harness.commit_metadata(
         *(
             r.PartitionChanged(
                 topic_id=TOPIC_ID,
@@ -108,14 +115,14 @@ def single(partitions: int = 3, security: Security | None = None, **settings: st
             for i in range(partitions)
         )
     )
-    stage.wait(1)
-    return stage
+    harness.wait(1)
+    return harness
 
 
 def write(broker: Member, partition: int, value: bytes) -> None:
     request = produce(value, acks=0)
     request.topic_data[0].partition_data[0].index = partition
-    broker.asks(request, 9, connection=-5)
+    broker.send_request(request, 9, connection=-5)
 
 
 # --- requests and responses -------------------------------------------------------------------
@@ -152,12 +159,12 @@ def test_a_fetch_reads_only_the_partitions_that_have_changed(monkeypatch: Any) -
 
 
 def test_a_fetch_waits_for_min_bytes_of_all_partitions() -> None:
-    stage = single()
-    reader = Reader(stage[1]).idle({0: 0, 1: 0})
+    harness = single()
+    reader = Reader(harness[1]).idle({0: 0, 1: 0})
     reader.send({}, max_wait_ms=500, min_bytes=3 * len(batch(b"a")))
     for partition in (0, 1, 0):
-        assert not stage[1].answers()
-        write(stage[1], partition, b"a")
+        assert not harness[1].answers()
+        write(harness[1], partition, b"a")
     assert reader.receive() == {0: [b"a", b"a"], 1: [b"a"]}
 
 
@@ -217,15 +224,15 @@ def test_a_session_names_topics_in_one_way(first: int, then: int) -> None:
 
 
 def test_a_topic_id_becomes_known_is_deleted_and_is_replaced() -> None:
-    stage = Stage()
-    reader = Reader(stage[1], 13)
+    harness = BrokerHarness()
+    reader = Reader(harness[1], 13)
     assert reader.fetch({0: 0}) == reader.fetch() == {0: ErrorCode.UNKNOWN_TOPIC_ID}
-    stage.create([1])
+    harness.create([1])
     assert (reader.fetch(), reader.fetch()) == ({0: []}, {})
-    stage.dictate(r.TopicDeleted(TOPIC_ID))
+    harness.commit_metadata(r.TopicDeleted(TOPIC_ID))
     assert reader.fetch() == {0: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}
-    stage.dictate(r.TopicCreated("orders", OTHER_ID))
-    stage.dictate(
+    harness.commit_metadata(r.TopicCreated("orders", OTHER_ID))
+    harness.commit_metadata(
         r.PartitionChanged(
             topic_id=OTHER_ID,
             partition=0,
@@ -236,7 +243,7 @@ def test_a_topic_id_becomes_known_is_deleted_and_is_replaced() -> None:
             partition_epoch=0,
         )
     )
-    write(stage[1], 0, b"new")
+    write(harness[1], 0, b"new")
     assert reader.fetch({0: 0}) == reader.fetch({0: 0}) == {0: ErrorCode.INCONSISTENT_TOPIC_ID}
 
 
@@ -245,23 +252,23 @@ def test_a_topic_id_becomes_known_is_deleted_and_is_replaced() -> None:
 
 @pytest.mark.parametrize("id", [1, 2])
 def test_a_new_log_start_offset_is_news_on_leaders_and_followers(id: int) -> None:
-    stage = filled(2)
-    stage.wait(1000)
-    reader = Reader(stage[id]).idle({0: 10})
-    stage[1].asks(trim(4), 2)
-    stage.wait(1000)
-    stage[1].answers()
+    harness = filled(2)
+    harness.wait(1000)
+    reader = Reader(harness[id]).idle({0: 10})
+    harness[1].send_request(trim(4), 2)
+    harness.wait(1000)
+    harness[1].answers()
     assert reader.fetch() == {0: []}
     assert reader.response.responses[0].partitions[0].log_start_offset == 4
 
 
 def test_a_new_leader_ends_the_wait() -> None:
-    stage = filled(2)
-    reader = Reader(stage[1], 10).idle({0: 10})
+    harness = filled(2)
+    reader = Reader(harness[1], 10).idle({0: 10})
     reader.send({}, max_wait_ms=500)
-    stage.change(leader=2)
+    harness.change(leader=2)
     assert reader.receive() == reader.fetch() == {0: ErrorCode.NOT_LEADER_OR_FOLLOWER}
-    stage.change(leader=1)
+    harness.change(leader=1)
     assert reader.fetch() == {0: []}, "the client learns that the error has ended"
 
 
@@ -276,12 +283,12 @@ def test_a_log_that_goes_offline_ends_the_wait() -> None:
 
 
 def test_a_follower_that_leaves_the_isr_sends_its_consumer_back() -> None:
-    stage = filled(2)
-    stage.wait(1000)
-    reader = Reader(stage[2]).idle({0: 10})
-    stage.change(isr=[1])
+    harness = filled(2)
+    harness.wait(1000)
+    reader = Reader(harness[2]).idle({0: 10})
+    harness.change(isr=[1])
     reader.send({}, max_wait_ms=50)
-    stage.wait(50, deliver=False)
+    harness.wait(50, deliver=False)
     assert reader.receive() == {0: ErrorCode.OFFSET_NOT_AVAILABLE}
 
 
@@ -291,11 +298,11 @@ def test_records_of_a_transaction_come_with_its_end_or_another_isolation_level(c
     data = batch(b"a", attributes=TRANSACTIONAL, producer_id=1, producer_epoch=0, base_sequence=0)
     request = produce(data=data)
     request.transactional_id = "t"
-    broker.asks(request, 9)
+    broker.send_request(request, 9)
     broker.answers()
     reader = Reader(broker).idle({0: 0}, isolation_level=READ_COMMITTED)
     if commits:
-        broker.asks(marker(1), 2)
+        broker.send_request(marker(1), 2)
         broker.answers()
     assert reader.fetch(isolation_level=int(commits))[0][0] == b"a"
 
@@ -305,7 +312,7 @@ def test_records_of_an_open_transaction_that_did_not_fit_come_with_a_later_respo
     data = batch(b"c", attributes=TRANSACTIONAL, producer_id=1, producer_epoch=0, base_sequence=0)
     request = produce(data=data)
     request.transactional_id = "t"
-    broker.asks(request, 9)
+    broker.send_request(request, 9)
     broker.answers()
     write(broker, 1, b"a")
     write(broker, 1, b"b")
@@ -319,7 +326,7 @@ def test_records_of_an_open_transaction_that_did_not_fit_come_with_a_later_respo
 
 
 def test_a_session_reads_a_topic_only_while_an_acl_allows_it() -> None:
-    stage = single(security=Security(has_acls=True))
+    harness = single(security=Security(has_acls=True))
     acl = Acl(
         resource=Resource.TOPIC,
         pattern=Pattern.LITERAL,
@@ -329,18 +336,18 @@ def test_a_session_reads_a_topic_only_while_an_acl_allows_it() -> None:
         operation=Operation.READ,
         permission=Permission.ALLOW,
     )
-    write(stage[1], 0, b"a")
-    reader = Reader(stage[1], user="a")
+    write(harness[1], 0, b"a")
+    reader = Reader(harness[1], user="a")
     for _ in range(3):  # The fast path does not serve a repeated request either.
         assert reader.fetch({0: 0}) == {0: DENIED}
-    assert not stage[1].traced(ReadingBegun)
-    stage.dictate(r.AclCreated(acl))
+    assert not harness[1].traced(ReadingBegun)
+    harness.commit_metadata(r.AclCreated(acl))
     assert reader.fetch({0: 0}) == {0: [b"a"]}
-    assert len(stage[1].traced(ReadingBegun)) == 1
+    assert len(harness[1].traced(ReadingBegun)) == 1
     reader.send({0: 1}, max_wait_ms=500)
-    stage.dictate(r.AclDeleted(acl))
+    harness.commit_metadata(r.AclDeleted(acl))
     assert reader.receive() == reader.fetch({0: 0}) == {0: DENIED}
-    stage.dictate(r.AclCreated(acl))
+    harness.commit_metadata(r.AclCreated(acl))
     assert reader.fetch() == {0: [b"a"]}, "the session has kept the refused partition"
 
 
@@ -354,18 +361,18 @@ def test_a_session_does_not_exist_for_another_user() -> None:
 
 
 def test_a_throttled_response_loses_no_news_and_opens_no_session() -> None:
-    stage = single()
-    reader = Reader(stage[1]).idle({0: 0, 1: 0})
+    harness = single()
+    reader = Reader(harness[1]).idle({0: 0, 1: 0})
     id = reader.id
-    stage.dictate(r.QuotaChanged(entity_of(client_id="test"), CONSUMER_BYTE_RATE, 1.0))
+    harness.commit_metadata(r.QuotaChanged(entity_of(client_id="test"), CONSUMER_BYTE_RATE, 1.0))
     reader.fetch()
-    write(stage[1], 0, b"a")
+    write(harness[1], 0, b"a")
     assert (reader.fetch({2: 0}), reader.id) == ({}, id)
     assert reader.response.throttle_time_ms
-    late = Reader(stage[1], connection=3)
+    late = Reader(harness[1], connection=3)
     assert (late.fetch({0: 0}), late.id) == ({}, 0)
-    assert list(stage[1].core.context.fetch_sessions.by_id) == [id]
-    stage.dictate(r.QuotaChanged(entity_of(client_id="test"), CONSUMER_BYTE_RATE, 1e9))
+    assert list(harness[1].core.context.fetch_sessions.by_id) == [id]
+    harness.commit_metadata(r.QuotaChanged(entity_of(client_id="test"), CONSUMER_BYTE_RATE, 1e9))
     assert reader.fetch() == {0: [b"a"], 2: []}
 
 
@@ -382,11 +389,11 @@ def test_a_fault_of_a_topic_strikes_a_fetch_that_does_not_name_it(version: int) 
 
 
 def test_a_delayed_request_uses_its_epoch_once() -> None:
-    stage = single()
-    reader = Reader(stage[1]).idle({0: 0})
-    set_faults(stage[1], RequestFault(api=FETCH, delay_ms=100))
+    harness = single()
+    reader = Reader(harness[1]).idle({0: 0})
+    set_faults(harness[1], RequestFault(api=FETCH, delay_ms=100))
     reader.send({1: 0})
-    stage.wait(100)
+    harness.wait(100)
     assert reader.receive() == {1: []}
 
 
@@ -416,15 +423,15 @@ def test_without_slots_there_are_no_sessions() -> None:
 def test_a_full_cache_evicts_an_unused_session_or_an_old_smaller_one(
     is_used: bool, min_partitions: int
 ):
-    stage = single(**{SLOTS: "1"})
-    reader = Reader(stage[1]).idle({0: 0, 1: 0})
-    stage.now_ms += EVICTION_MS
-    assert not opens(stage[1], 3)
-    stage.now_ms += 1
+    harness = single(**{SLOTS: "1"})
+    reader = Reader(harness[1]).idle({0: 0, 1: 0})
+    harness.now_ms += EVICTION_MS
+    assert not opens(harness[1], 3)
+    harness.now_ms += 1
     if is_used:
         reader.fetch()
-        assert not opens(stage[1], min_partitions - 1)
-    assert opens(stage[1], min_partitions)
+        assert not opens(harness[1], min_partitions - 1)
+    assert opens(harness[1], min_partitions)
     assert reader.error() == NOT_FOUND
 
 

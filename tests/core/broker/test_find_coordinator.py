@@ -18,8 +18,8 @@ from kcluster.wire.messages.create_topics import (
 )
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.messages.heartbeat import HeartbeatRequest
-from tests.support.core.broker.groups_stage import OFFSETS_ID, Groups, versions
-from tests.support.core.broker.stage import Stage
+from tests.support.core.broker.groups_harness import OFFSETS_ID, Groups, versions
+from tests.support.core.broker.harness import BrokerHarness
 
 
 @pytest.mark.parametrize("version", versions(10))
@@ -52,13 +52,13 @@ def test_the_segments_of_the_offsets_topic_may_be_what_those_of_any_topic_may_be
 
 
 def test_the_first_request_creates_the_topic_and_waits_for_its_leaders() -> None:
-    stage = Stage(2)
-    broker = stage[1]
-    broker.asks(FindCoordinatorRequest(key="g"), 3, 1, 1)
-    broker.asks(FindCoordinatorRequest(coordinator_keys=["g"]), 4, 2, 2)
+    harness = BrokerHarness(2)
+    broker = harness[1]
+    broker.send_request(FindCoordinatorRequest(key="g"), 3, 1, 1)
+    broker.send_request(FindCoordinatorRequest(coordinator_keys=["g"]), 4, 2, 2)
     assert broker.answers() == []
-    [forward] = broker.heard(bus.Forward)
-    [body] = stage.payloads[-1]
+    [forward] = broker.take_messages(bus.Forward)
+    [body] = harness.payloads[-1]
     created = decode(CreateTopicsRequest, body, forward.api_version)
     [topic] = created.topics
     assert (topic.name, topic.num_partitions, topic.replication_factor) == (OFFSETS_TOPIC, 12, 2)
@@ -66,12 +66,12 @@ def test_the_first_request_creates_the_topic_and_waits_for_its_leaders() -> None
     # Compaction keeps the last record of each offset, however old it is.
     assert configs["cleanup.policy"] == "compact"
     response = CreateTopicsResponse(topics=[CreatableTopicResult(name=OFFSETS_TOPIC)])
-    broker.hears(
+    broker.receive(
         COORDINATOR,
         bus.Forwarded(forward.correlation),
         encode(response, forward.api_version),
     )
-    stage.dictate(
+    harness.commit_metadata(
         r.TopicCreated(OFFSETS_TOPIC, OFFSETS_ID),
         *[
             r.PartitionChanged(
@@ -99,9 +99,9 @@ def test_a_group_is_found_and_served_where_its_topic_places_it(
     placement: r.GroupHashScheme, partition: int
 ) -> None:
     """Broker 1 leads only the partition that `new-group` belongs to by this rule."""
-    stage = Stage(2)
+    harness = BrokerHarness(2)
     leaders = [1 if index == partition else 2 for index in range(12)]
-    stage.dictate(
+    harness.commit_metadata(
         r.TopicCreated(OFFSETS_TOPIC, OFFSETS_ID, placement),
         *[
             r.PartitionChanged(
@@ -116,70 +116,70 @@ def test_a_group_is_found_and_served_where_its_topic_places_it(
             for index, leader in enumerate(leaders)
         ],
     )
-    stage.wait(1)
-    stage[2].asks(FindCoordinatorRequest(key="new-group"), 3)
-    stage.deliver()
-    assert stage[2].answer().node_id == 1
+    harness.wait(1)
+    harness[2].send_request(FindCoordinatorRequest(key="new-group"), 3)
+    harness.deliver()
+    assert harness[2].answer().node_id == 1
     responses = []
     for broker in (1, 2):
-        stage[broker].asks(HeartbeatRequest(group_id="new-group", member_id="m"), 4)
-        responses.append(stage[broker].answer().error_code)
+        harness[broker].send_request(HeartbeatRequest(group_id="new-group", member_id="m"), 4)
+        responses.append(harness[broker].answer().error_code)
     assert responses == [ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.NOT_COORDINATOR]
 
 
 def test_brokers_that_are_down_count_for_the_replication_factor_of_the_topic() -> None:
     """The topic is created once, and its replication factor is not raised later (seed 1701572)."""
-    stage = Stage(3)
-    stage.dictate(r.BrokerFenced(3, stage[3].core.epoch))
-    stage[1].asks(FindCoordinatorRequest(key="g"), 3)
-    [forward] = stage[1].heard(bus.Forward)
-    [topic] = decode(CreateTopicsRequest, stage.payloads[-1][0], forward.api_version).topics
+    harness = BrokerHarness(3)
+    harness.commit_metadata(r.BrokerFenced(3, harness[3].core.epoch))
+    harness[1].send_request(FindCoordinatorRequest(key="g"), 3)
+    [forward] = harness[1].take_messages(bus.Forward)
+    [topic] = decode(CreateTopicsRequest, harness.payloads[-1][0], forward.api_version).topics
     assert topic.replication_factor == 3
 
 
 def test_a_failed_creation_of_the_topic_is_reported_and_repeated() -> None:
-    stage = Stage(1)
-    broker = stage[1]
-    broker.asks(FindCoordinatorRequest(key="g"), 3)
-    [forward] = broker.heard(bus.Forward)
+    harness = BrokerHarness(1)
+    broker = harness[1]
+    broker.send_request(FindCoordinatorRequest(key="g"), 3)
+    [forward] = broker.take_messages(bus.Forward)
     result = CreatableTopicResult(
         name=OFFSETS_TOPIC, error_code=ErrorCode.POLICY_VIOLATION, error_message="too many"
     )
-    broker.hears(
+    broker.receive(
         COORDINATOR,
         bus.Forwarded(forward.correlation),
         encode(CreateTopicsResponse(topics=[result]), forward.api_version),
     )
-    stage.wait(2_500)
+    harness.wait(2_500)
     response = broker.answer()
     assert (response.error_code, response.node_id) == (ErrorCode.COORDINATOR_NOT_AVAILABLE, -1)
     assert "too many" in response.error_message
-    broker.asks(FindCoordinatorRequest(key="g"), 3)
-    assert len(broker.heard(bus.Forward)) == 1
+    broker.send_request(FindCoordinatorRequest(key="g"), 3)
+    assert len(broker.take_messages(bus.Forward)) == 1
 
 
 def test_a_creation_of_the_topic_that_has_timed_out_is_repeated() -> None:
-    broker = Stage(1)[1]
-    broker.asks(FindCoordinatorRequest(key="g"), 3)
-    [forward] = broker.heard(bus.Forward)
-    broker.hears(COORDINATOR, bus.Forwarded(forward.correlation, ErrorCode.REQUEST_TIMED_OUT))
-    broker.asks(FindCoordinatorRequest(key="g"), 3, connection=2)
-    assert len(broker.heard(bus.Forward)) == 1
+    broker = BrokerHarness(1)[1]
+    broker.send_request(FindCoordinatorRequest(key="g"), 3)
+    [forward] = broker.take_messages(bus.Forward)
+    broker.receive(COORDINATOR, bus.Forwarded(forward.correlation, ErrorCode.REQUEST_TIMED_OUT))
+    broker.send_request(FindCoordinatorRequest(key="g"), 3, connection=2)
+    assert len(broker.take_messages(bus.Forward)) == 1
 
 
 @pytest.mark.parametrize("version", versions(10)[1:])
 def test_the_first_transactional_producer_creates_the_topic_of_its_coordinator(
     version: int,
 ) -> None:
-    stage = Stage(2)
+    harness = BrokerHarness(2)
     request = FindCoordinatorRequest(key_type=1)
     if version < 4:
         request.key = "pay"
     else:
         request.coordinator_keys = ["pay"]
-    stage[1].asks(request, version)
-    [forward] = stage[1].heard(bus.Forward)
-    [topic] = decode(CreateTopicsRequest, stage.payloads[-1][0], forward.api_version).topics
+    harness[1].send_request(request, version)
+    [forward] = harness[1].take_messages(bus.Forward)
+    [topic] = decode(CreateTopicsRequest, harness.payloads[-1][0], forward.api_version).topics
     assert (topic.name, topic.num_partitions, topic.replication_factor) == (
         TRANSACTIONS_TOPIC,
         12,
@@ -192,7 +192,7 @@ def test_the_first_transactional_producer_creates_the_topic_of_its_coordinator(
         "segment.bytes": "8388608",
         "unclean.leader.election.enable": "false",
     }
-    stage.dictate(
+    harness.commit_metadata(
         r.TopicCreated(TRANSACTIONS_TOPIC, OFFSETS_ID),
         *[
             r.PartitionChanged(
@@ -207,6 +207,6 @@ def test_the_first_transactional_producer_creates_the_topic_of_its_coordinator(
             for index in range(12)
         ],
     )
-    response = stage[1].answer()
+    response = harness[1].answer()
     [coordinator] = [response] if version < 4 else response.coordinators
     assert (coordinator.error_code, coordinator.node_id) == (0, 2)

@@ -10,22 +10,22 @@ from kcluster.core.traces import ReadingBegun
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.fetch import FetchPartition
-from tests.support.core.broker.stage import Stage, fetch, produce
+from tests.support.core.broker.harness import BrokerHarness, fetch, produce
 
 
-def reading(version: int = 12, connections: int = 1, pause_ms: int = 0) -> Stage:
+def reading(version: int = 12, connections: int = 1, pause_ms: int = 0) -> BrokerHarness:
     """Connections that have each read twice. From version 13 on, requests have topic ids."""
-    stage = Stage(1)
-    stage.create([1])
-    stage[1].asks(produce(b"a", b"b", b"c"), 9, 1000)
+    harness = BrokerHarness(1)
+    harness.create([1])
+    harness[1].send_request(produce(b"a", b"b", b"c"), 9, 1000)
     for connection in range(1, connections + 1):
         for offset in (1, 2):
             request = fetch(offset)
             if version >= 13:
                 request.topics[0].topic = ""
-            stage[1].asks(request, version, connection)
-        stage.wait(pause_ms)
-    return stage
+            harness[1].send_request(request, version, connection)
+        harness.wait(pause_ms)
+    return harness
 
 
 @pytest.mark.parametrize("version", [4, 12, 13])
@@ -35,12 +35,12 @@ def test_a_client_is_reported_once_with_the_offset_at_which_it_begins(version: i
 
 
 def test_a_client_that_reads_several_partitions_makes_one_event() -> None:
-    stage = Stage(1)
-    stage.create([1])
+    harness = BrokerHarness(1)
+    harness.create([1])
     request = fetch(0)
     request.topics[0].partitions.append(FetchPartition(partition=1, partition_max_bytes=100))
-    stage[1].asks(request, 12)
-    assert stage[1].traced(ReadingBegun) == [ReadingBegun("test", "orders", -1, -1, 2)]
+    harness[1].send_request(request, 12)
+    assert harness[1].traced(ReadingBegun) == [ReadingBegun("test", "orders", -1, -1, 2)]
 
 
 def test_several_connections_of_a_client_make_one_event() -> None:
@@ -49,18 +49,18 @@ def test_several_connections_of_a_client_make_one_event() -> None:
 
 
 def test_of_many_clients_only_some_are_reported() -> None:
-    stage = reading(connections=0)
+    harness = reading(connections=0)
     for number in range(SHOWN + 5):
         request = fetch(0)
         request.topics[0].partitions[0].partition = number
-        stage[1].asks(request, 12, 1 + number)
-    assert len(stage[1].traced(ReadingBegun)) == SHOWN
+        harness[1].send_request(request, 12, 1 + number)
+    assert len(harness[1].traced(ReadingBegun)) == SHOWN
 
 
 def test_a_client_on_zeromq_is_reported_once_however_long_it_reads() -> None:
-    stage = reading(connections=0)
+    harness = reading(connections=0)
     for source, offset in [(-10, 0), (-10, 1), (-11, 2), (-10, 1)]:
         frame = b"".join(request_frame(fetch(offset), 12, 7, "test"))[4:]
-        stage[1].hears(source, bus.KafkaRequest(), frame)
-        stage.wait(SAME_MS)
-    assert [event.offset for event in stage[1].traced(ReadingBegun)] == [0, 2]
+        harness[1].receive(source, bus.KafkaRequest(), frame)
+        harness.wait(SAME_MS)
+    assert [event.offset for event in harness[1].traced(ReadingBegun)] == [0, 2]

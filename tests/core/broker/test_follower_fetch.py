@@ -12,30 +12,30 @@ from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages.fetch import FetchRequest
-from tests.support.core.broker.stage import Stage, fetch, fetched, produce, values_of
+from tests.support.core.broker.harness import BrokerHarness, fetch, fetched, produce, values_of
 
 RACKS = {1: "a", 2: "b", 3: "b"}
 
 
-def racked(**settings: str) -> Stage:
+def racked(**settings: str) -> BrokerHarness:
     """Broker 1 leads in rack a; brokers 2 and 3 follow in rack b."""
-    stage = Stage(3, **{"replica_selector_class": RACK_AWARE_SELECTOR, **settings})
+    harness = BrokerHarness(3, **{"replica_selector_class": RACK_AWARE_SELECTOR, **settings})
     for id, rack in RACKS.items():
-        epoch = stage[id].core.epoch
+        epoch = harness[id].core.epoch
         where = ("127.0.0.1", 9090 + id, f"ipc://{id}")
-        stage.dictate(
+        harness.commit_metadata(
             r.BrokerRegistered(id, epoch, 1, *where, rack=rack), r.BrokerUnfenced(id, epoch)
         )
-    stage.create([1, 2, 3])
-    stage.deliver()
-    return stage
+    harness.create([1, 2, 3])
+    harness.deliver()
+    return harness
 
 
-def write(stage: Stage, *values: bytes) -> None:
-    stage[1].asks(produce(*values), 9)
-    stage.deliver()
-    stage.wait(30)
-    stage[1].answers()
+def write(harness: BrokerHarness, *values: bytes) -> None:
+    harness[1].send_request(produce(*values), 9)
+    harness.deliver()
+    harness.wait(30)
+    harness[1].answers()
 
 
 def from_rack(offset: int, rack: str = "b", **more: Any) -> FetchRequest:
@@ -44,106 +44,106 @@ def from_rack(offset: int, rack: str = "b", **more: Any) -> FetchRequest:
     return request
 
 
-def preferred(stage: Stage, request: FetchRequest, version: int = 12) -> int:
-    stage[1].asks(request, version)
-    part = fetched(stage[1].answer())
+def preferred(harness: BrokerHarness, request: FetchRequest, version: int = 12) -> int:
+    harness[1].send_request(request, version)
+    part = fetched(harness[1].answer())
     assert part.error_code == ErrorCode.NONE
     assert part.preferred_read_replica < 0 or not part.records
     return int(part.preferred_read_replica)
 
 
-def read(stage: Stage, broker: int, offset: int, version: int = 12, **more: Any) -> Any:
-    stage[broker].asks(fetch(offset, max_wait_ms=0, **more), version)
-    return fetched(stage[broker].answer())
+def read(harness: BrokerHarness, broker: int, offset: int, version: int = 12, **more: Any) -> Any:
+    harness[broker].send_request(fetch(offset, max_wait_ms=0, **more), version)
+    return fetched(harness[broker].answer())
 
 
 # --- the leader -------------------------------------------------------------------------------
 
 
 def test_a_consumer_is_sent_to_a_follower_in_its_rack_without_records() -> None:
-    stage = racked()
-    write(stage, b"a")
-    assert preferred(stage, from_rack(0)) in (2, 3)
-    assert preferred(stage, from_rack(1)) in (2, 3)
+    harness = racked()
+    write(harness, b"a")
+    assert preferred(harness, from_rack(0)) in (2, 3)
+    assert preferred(harness, from_rack(1)) in (2, 3)
 
 
 @pytest.mark.parametrize(("rack", "version"), [("a", 12), ("c", 12), ("", 12), ("b", 10)])
 def test_consumers_without_a_follower_in_their_rack_read_from_the_leader(
     rack: str, version: int
 ) -> None:
-    stage = racked()
-    write(stage, b"a")
-    stage[1].asks(from_rack(0, rack), version)
-    part = fetched(stage[1].answer())
+    harness = racked()
+    write(harness, b"a")
+    harness[1].send_request(from_rack(0, rack), version)
+    part = fetched(harness[1].answer())
     assert part.preferred_read_replica == -1
     assert len(values_of(part.records)) == 1
 
 
 def test_consumers_read_from_the_leader_without_a_replica_selector() -> None:
-    stage = racked(replica_selector_class="")
-    write(stage, b"a")
-    assert preferred(stage, from_rack(0)) == -1
+    harness = racked(replica_selector_class="")
+    write(harness, b"a")
+    assert preferred(harness, from_rack(0)) == -1
 
 
 def test_the_preferred_follower_is_in_sync_and_has_the_offset() -> None:
-    stage = racked()
-    write(stage, b"a")
-    stage.change(isr=[1, 3])
-    assert preferred(stage, from_rack(0)) == 3
-    stage[1].asks(produce(b"b"), 9)
+    harness = racked()
+    write(harness, b"a")
+    harness.change(isr=[1, 3])
+    assert preferred(harness, from_rack(0)) == 3
+    harness[1].send_request(produce(b"b"), 9)
     # The record is only in the leader's log so far.
-    assert stage[1].log.log_end_offset == 2
-    stage.wires.clear()
-    stage[1].asks(from_rack(2, max_wait_ms=0), 12, connection=2)
-    assert fetched(stage[1].answer()).preferred_read_replica == -1
+    assert harness[1].log.log_end_offset == 2
+    harness.wires.clear()
+    harness[1].send_request(from_rack(2, max_wait_ms=0), 12, connection=2)
+    assert fetched(harness[1].answer()).preferred_read_replica == -1
 
 
 def test_a_fenced_follower_is_not_preferred() -> None:
-    stage = racked()
-    write(stage, b"a")
+    harness = racked()
+    write(harness, b"a")
     for id in (2, 3):
-        stage.dictate(r.BrokerFenced(id, stage[id].core.epoch))
-    assert preferred(stage, from_rack(0)) == -1
+        harness.commit_metadata(r.BrokerFenced(id, harness[id].core.epoch))
+    assert preferred(harness, from_rack(0)) == -1
 
 
 def test_the_leader_refuses_an_offset_out_of_range() -> None:
-    stage = racked()
-    stage[1].asks(from_rack(7), 12)
-    assert fetched(stage[1].answer()).error_code == ErrorCode.OFFSET_OUT_OF_RANGE
+    harness = racked()
+    harness[1].send_request(from_rack(7), 12)
+    assert fetched(harness[1].answer()).error_code == ErrorCode.OFFSET_OUT_OF_RANGE
 
 
 # --- a follower -------------------------------------------------------------------------------
 
 
 def test_a_follower_returns_records_below_the_high_watermark_that_it_knows() -> None:
-    stage = racked()
-    write(stage, b"a", b"b")
-    part = read(stage, 2, 0)
+    harness = racked()
+    write(harness, b"a", b"b")
+    part = read(harness, 2, 0)
     assert part.high_watermark == part.last_stable_offset == 2
     assert [record.value for record in values_of(part.records)] == [b"a", b"b"]
-    stage[1].asks(produce(b"c"), 9)
+    harness[1].send_request(produce(b"c"), 9)
     # The follower has the third record, but does not know that it is committed.
-    stage.deliver(drop=lambda source, _, message: source == 2 and isinstance(message, bus.Ack))
-    assert stage[2].log.log_end_offset == 3
-    part = read(stage, 2, 2)
+    harness.deliver(drop=lambda source, _, message: source == 2 and isinstance(message, bus.Ack))
+    assert harness[2].log.log_end_offset == 3
+    part = read(harness, 2, 2)
     assert (part.error_code, part.high_watermark, bytes(part.records)) == (0, 2, b"")
 
 
 def test_a_fetch_waits_at_a_follower_until_its_high_watermark_moves() -> None:
-    stage = racked()
-    write(stage, b"a")
-    stage[2].asks(fetch(1, max_wait_ms=500), 12)
-    assert stage[2].answers() == []
-    write(stage, b"b")
-    part = fetched(stage[2].answer())
+    harness = racked()
+    write(harness, b"a")
+    harness[2].send_request(fetch(1, max_wait_ms=500), 12)
+    assert harness[2].answers() == []
+    write(harness, b"b")
+    part = fetched(harness[2].answer())
     assert [record.offset for record in values_of(part.records)] == [1]
-    assert not stage[2].replica.follower.fetches
+    assert not harness[2].replica.follower.fetches
 
 
 def test_older_clients_and_other_apis_need_the_leader() -> None:
-    stage = racked()
-    write(stage, b"a")
-    assert read(stage, 2, 0, version=10).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+    harness = racked()
+    write(harness, b"a")
+    assert read(harness, 2, 0, version=10).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
 @pytest.mark.parametrize(
@@ -151,30 +151,30 @@ def test_older_clients_and_other_apis_need_the_leader() -> None:
     [(0, ErrorCode.FENCED_LEADER_EPOCH), (1, ErrorCode.NONE), (2, ErrorCode.UNKNOWN_LEADER_EPOCH)],
 )
 def test_epochs_fence_the_readers_of_a_follower_as_well(epoch: int, error: ErrorCode) -> None:
-    stage = racked()
-    stage.change(leader=1, isr=[1, 2, 3])
-    stage.deliver()
-    assert read(stage, 2, 0, current_leader_epoch=epoch).error_code == error
+    harness = racked()
+    harness.change(leader=1, isr=[1, 2, 3])
+    harness.deliver()
+    assert read(harness, 2, 0, current_leader_epoch=epoch).error_code == error
 
 
 def test_a_follower_sends_a_consumer_back_whose_offset_it_lacks() -> None:
-    stage = racked()
-    write(stage, b"a")
-    part = read(stage, 2, 5)
+    harness = racked()
+    write(harness, b"a")
+    part = read(harness, 2, 5)
     assert part.error_code == ErrorCode.OFFSET_NOT_AVAILABLE
     assert part.high_watermark == -1
 
 
 def test_a_follower_with_a_lower_high_watermark_sends_a_consumer_back_after_its_wait() -> None:
-    stage = racked()
-    write(stage, b"a")
-    stage[1].asks(produce(b"b"), 9)
-    stage.deliver(drop=lambda source, _, message: source == 2 and isinstance(message, bus.Ack))
+    harness = racked()
+    write(harness, b"a")
+    harness[1].send_request(produce(b"b"), 9)
+    harness.deliver(drop=lambda source, _, message: source == 2 and isinstance(message, bus.Ack))
     # The consumer has read offset 1 at another broker. This one does not know that it is
     # committed.
-    stage[2].asks(fetch(2, max_wait_ms=100), 12)
-    stage.wait(200, deliver=False)
-    assert fetched(stage[2].answer()).error_code == ErrorCode.OFFSET_NOT_AVAILABLE
+    harness[2].send_request(fetch(2, max_wait_ms=100), 12)
+    harness.wait(200, deliver=False)
+    assert fetched(harness[2].answer()).error_code == ErrorCode.OFFSET_NOT_AVAILABLE
 
 
 @pytest.mark.parametrize(
@@ -183,35 +183,35 @@ def test_a_follower_with_a_lower_high_watermark_sends_a_consumer_back_after_its_
 def test_a_follower_out_of_sync_sends_consumers_back_after_their_wait(
     isr: list[int], error: int
 ) -> None:
-    stage = racked()
-    write(stage, b"a")
-    stage.change(isr=isr)
-    assert read(stage, 2, 0).error_code == 0
-    stage[2].asks(fetch(1, max_wait_ms=100), 12)
-    stage.wait(200)
-    assert fetched(stage[2].answer()).error_code == error
+    harness = racked()
+    write(harness, b"a")
+    harness.change(isr=isr)
+    assert read(harness, 2, 0).error_code == 0
+    harness[2].send_request(fetch(1, max_wait_ms=100), 12)
+    harness.wait(200)
+    assert fetched(harness[2].answer()).error_code == error
 
 
 def test_an_offset_below_the_log_start_is_out_of_range() -> None:
-    stage = racked()
-    write(stage, b"a")
-    write(stage, b"b")
-    stage[2].log.advance_log_start(stage[2].turn, 1)
-    assert read(stage, 2, 0).error_code == ErrorCode.OFFSET_OUT_OF_RANGE
+    harness = racked()
+    write(harness, b"a")
+    write(harness, b"b")
+    harness[2].log.advance_log_start(harness[2].turn, 1)
+    assert read(harness, 2, 0).error_code == ErrorCode.OFFSET_OUT_OF_RANGE
 
 
 def test_fetches_that_wait_at_a_follower_are_fenced_after_an_election() -> None:
-    stage = racked()
-    write(stage, b"a")
-    stage[2].asks(fetch(1, max_wait_ms=10_000, current_leader_epoch=0), 12)
-    stage.change(leader=3, isr=[2, 3])
-    assert fetched(stage[2].answer()).error_code == ErrorCode.FENCED_LEADER_EPOCH
+    harness = racked()
+    write(harness, b"a")
+    harness[2].send_request(fetch(1, max_wait_ms=10_000, current_leader_epoch=0), 12)
+    harness.change(leader=3, isr=[2, 3])
+    assert fetched(harness[2].answer()).error_code == ErrorCode.FENCED_LEADER_EPOCH
 
 
 def test_a_follower_reports_no_divergence_above_its_high_watermark() -> None:
-    stage = racked()
-    write(stage, b"a")
+    harness = racked()
+    write(harness, b"a")
     # The consumer has read records of a later epoch at another broker.
-    part = read(stage, 2, 1, last_fetched_epoch=0)
+    part = read(harness, 2, 1, last_fetched_epoch=0)
     assert part.diverging_epoch.epoch == -1
     assert part.error_code == 0

@@ -24,88 +24,90 @@ from kcluster.wire.messages.create_topics import (
     CreateTopicsResponse,
 )
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
-from tests.support.core.broker.stage import Member, Stage
+from tests.support.core.broker.harness import BrokerHarness, Member
 from tests.support.core.controller.changes import CHANGES
 
 
 def test_forwarded_requests_get_the_controllers_response_or_time_out() -> None:
-    stage = Stage(1)
-    member = stage[1]
+    harness = BrokerHarness(1)
+    member = harness[1]
     request = CreateTopicsRequest(topics=[CreatableTopic(name="new")], timeout_ms=1000)
-    member.asks(request, 7)
-    [forward] = member.heard(bus.Forward)
+    member.send_request(request, 7)
+    [forward] = member.take_messages(bus.Forward)
     assert (forward.api_key, forward.api_version) == (19, 7)
     body = encode(CreateTopicsResponse(topics=[CreatableTopicResult(name="new")]), 7)
-    member.hears(COORDINATOR, bus.Forwarded(forward.correlation), body)
+    member.receive(COORDINATOR, bus.Forwarded(forward.correlation), body)
     assert member.answer().topics[0].error_code == 0
-    member.asks(request, 7)
-    stage.wait(3000)
+    member.send_request(request, 7)
+    harness.wait(3000)
     assert member.answer().topics[0].error_code == ErrorCode.REQUEST_TIMED_OUT
 
 
 def test_a_response_to_an_earlier_incarnation_is_ignored() -> None:
     # The controller sends answers when metadata is committed. Another incarnation may have the
     # broker's address by then.
-    stage = Stage(1)
+    harness = BrokerHarness(1)
     request = CreateTopicsRequest(topics=[CreatableTopic(name="new")], timeout_ms=1000)
-    stage[1].asks(request, 7)
-    [old] = stage[1].heard(bus.Forward)
-    member = stage.restart(1)
-    stage.deliver()
-    member.asks(request, 7)
-    member.hears(COORDINATOR, bus.Forwarded(old.correlation), b"an answer of another API")
+    harness[1].send_request(request, 7)
+    [old] = harness[1].take_messages(bus.Forward)
+    member = harness.restart(1)
+    harness.deliver()
+    member.send_request(request, 7)
+    member.receive(COORDINATOR, bus.Forwarded(old.correlation), b"an answer of another API")
     assert not member.answers()
 
 
 def test_a_request_is_forwarded_again_to_a_restarted_controller() -> None:
-    stage = Stage(1)
-    member = stage[1]
+    harness = BrokerHarness(1)
+    member = harness[1]
     respond_to_heartbeat(member, epoch=1)
     for name in ("a", "b"):
-        member.asks(CreateTopicsRequest(topics=[CreatableTopic(name=name)], timeout_ms=9000), 7)
-    first, second = member.heard(bus.Forward)
+        member.send_request(
+            CreateTopicsRequest(topics=[CreatableTopic(name=name)], timeout_ms=9000), 7
+        )
+    first, second = member.take_messages(bus.Forward)
     respond_to_heartbeat(member, epoch=1)
-    assert member.heard(bus.Forward) == []
+    assert member.take_messages(bus.Forward) == []
     respond_to_heartbeat(member, epoch=2)
-    again = member.heard(bus.Forward)
+    again = member.take_messages(bus.Forward)
     assert [forward.correlation for forward in again] == [first.correlation, second.correlation]
     assert {forward.first_open for forward in again} == {first.correlation}
     body = encode(CreateTopicsResponse(topics=[CreatableTopicResult(name="a")]), 7)
-    member.hears(COORDINATOR, bus.Forwarded(first.correlation), body, epoch=2)
+    member.receive(COORDINATOR, bus.Forwarded(first.correlation), body, epoch=2)
     assert member.answer().topics[0].name == "a"
     # The answer to the other request is overdue.
-    stage.wait(OVERDUE_MS)
+    harness.wait(OVERDUE_MS)
     respond_to_heartbeat(member, epoch=2)
-    [again] = member.heard(bus.Forward)
+    [again] = member.take_messages(bus.Forward)
     assert (again.correlation, again.first_open) == (second.correlation, second.correlation)
 
 
 def respond_to_heartbeat(member: Member, *, epoch: int) -> None:
     """This incarnation of the controller answers a heartbeat."""
     reply = bus.HeartbeatReply(member.core.epoch, 0, is_fenced=False)
-    member.hears(COORDINATOR, reply, epoch=epoch)
+    member.receive(COORDINATOR, reply, epoch=epoch)
 
 
 def test_requests_that_are_too_large_to_keep_are_not_forwarded(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(forwarding, "LIMITS", Limits(held_request_bytes=10))
-    stage = Stage(1)
-    member = stage[1]
+    harness = BrokerHarness(1)
+    member = harness[1]
     for connection in (1, 2):
         request = CreateTopicsRequest(topics=[CreatableTopic(name="a" * 20)], timeout_ms=9000)
-        member.asks(request, 7, connection=connection)
-    assert len(member.heard(bus.Forward)) == 1
-    stage.wait(1)
+        member.send_request(request, 7, connection=connection)
+    assert len(member.take_messages(bus.Forward)) == 1
+    harness.wait(1)
     assert member.answer().topics[0].error_code == ErrorCode.REQUEST_TIMED_OUT
 
 
 @pytest.mark.parametrize("change", CHANGES, ids=lambda change: type(change[0]).__name__)
 def test_a_response_after_a_timeout_names_each_item(change: tuple[Message, int]) -> None:
-    stage = Stage(1)
-    stage[1].asks(*change)
-    stage.wait(70_000)
-    response = stage[1].answer()
+    harness = BrokerHarness(1)
+    harness[1].send_request(*change)
+    harness.wait(70_000)
+    response = harness[1].answer()
     codes = codes_in(response)
     assert codes
     assert set(codes) == {ErrorCode.REQUEST_TIMED_OUT}
@@ -134,35 +136,37 @@ def parts(value: Any) -> list[Any]:
 
 def respond_with_many_settings(member: Member) -> bytes:
     """Respond to a forwarded CreateTopics with as many settings as thousands of topics have."""
-    [forward] = member.heard(bus.Forward)
+    [forward] = member.take_messages(bus.Forward)
     configs = [CreatableTopicConfigs()] * LIMITS.decode_objects
     result = CreatableTopicResult("new", error_code=ErrorCode.POLICY_VIOLATION, configs=configs)
     body = encode(CreateTopicsResponse(topics=[result]), 7)
-    member.hears(COORDINATOR, bus.Forwarded(forward.correlation), body)
+    member.receive(COORDINATOR, bus.Forwarded(forward.correlation), body)
     return body
 
 
 def test_a_large_response_is_passed_on_to_a_client_with_a_quota() -> None:
-    stage = Stage(1)
-    stage.dictate(r.QuotaChanged(entity_of(client_id=None), PRODUCER_BYTE_RATE, 1e6))
-    member = stage[1]
-    member.asks(CreateTopicsRequest(topics=[CreatableTopic(name="new")], timeout_ms=1000), 7)
+    harness = BrokerHarness(1)
+    harness.commit_metadata(r.QuotaChanged(entity_of(client_id=None), PRODUCER_BYTE_RATE, 1e6))
+    member = harness[1]
+    member.send_request(
+        CreateTopicsRequest(topics=[CreatableTopic(name="new")], timeout_ms=1000), 7
+    )
     body = respond_with_many_settings(member)
     [reply] = member.replies
     assert bytes(reply.parts[0]).endswith(body)
 
 
 def test_a_broker_reads_a_large_response_to_its_own_creation_of_topics() -> None:
-    member = Stage(1)[1]
-    member.asks(MetadataRequest(topics=[MetadataRequestTopic(name="new")]), 9)
+    member = BrokerHarness(1)[1]
+    member.send_request(MetadataRequest(topics=[MetadataRequestTopic(name="new")]), 9)
     respond_with_many_settings(member)
     assert member.answer().topics[0].error_code == ErrorCode.POLICY_VIOLATION
 
 
 def test_a_response_for_a_client_on_the_bus_is_passed_on_without_decoding() -> None:
-    member = Stage(1)[1]
-    member.asks(CreateTopicsRequest(topics=[CreatableTopic(name="new")]), 7, connection=-9)
+    member = BrokerHarness(1)[1]
+    member.send_request(CreateTopicsRequest(topics=[CreatableTopic(name="new")]), 7, connection=-9)
     with mock.patch.object(forwarding, "decode") as decode:
         respond_with_many_settings(member)
     decode.assert_not_called()
-    assert len(member.heard(bus.KafkaResponse)) == 1
+    assert len(member.take_messages(bus.KafkaResponse)) == 1

@@ -20,7 +20,7 @@ from kcluster.wire.messages.offset_fetch import (
     OffsetFetchRequest,
 )
 from kcluster.wire.messages.sync_group import SyncGroupRequestAssignment
-from tests.support.core.broker.groups_stage import (
+from tests.support.core.broker.groups_harness import (
     Groups,
     commit,
     delete,
@@ -30,7 +30,7 @@ from tests.support.core.broker.groups_stage import (
     sync,
     versions,
 )
-from tests.support.core.broker.stage import TOPIC_ID
+from tests.support.core.broker.harness import TOPIC_ID
 
 # --- every version ------------------------------------------------------------------------
 
@@ -159,13 +159,13 @@ def test_the_retention_time_of_a_commit_applies(version: int) -> None:
     request = commit(version)
     request.retention_time_ms = 1000
     groups.ask(request, version)
-    core = groups.stage[1].core
+    core = groups.harness[1].core
     offsets = []
     for wait_ms in (500, 1000):
-        groups.stage.wait(wait_ms)
-        groups.stage[1].run()
-        core.context.groups.expire_offsets(groups.stage[1].turn)
-        groups.stage[1].run()
+        groups.harness.wait(wait_ms)
+        groups.harness[1].run()
+        core.context.groups.expire_offsets(groups.harness[1].turn)
+        groups.harness[1].run()
         groups.settle()
         offsets.append(groups.offset())
     assert offsets == [5, -1 if version <= 4 else 5]
@@ -319,7 +319,7 @@ def test_a_group_whose_offsets_were_deleted_is_gone_with_the_next_look_for_expir
     groups.ask(commit(), 9)
     groups.ask(delete(), 0)
     assert [group.group_id for group in groups.ask(ListGroupsRequest(), 5).groups] == ["g"]
-    groups.stage.wait(60_000)
+    groups.harness.wait(60_000)
     assert groups.ask(ListGroupsRequest(), 5).groups == []
 
 

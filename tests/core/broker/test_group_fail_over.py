@@ -15,7 +15,7 @@ from kcluster.wire.messages.list_groups import ListGroupsRequest
 from kcluster.wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
 from kcluster.wire.records.batches import Record, build_batch
 from kcluster.wire.records.group_records import OffsetCommitKey, encode_key
-from tests.support.core.broker.groups_stage import (
+from tests.support.core.broker.groups_harness import (
     OFFSETS,
     OFFSETS_ID,
     Groups,
@@ -27,7 +27,7 @@ from tests.support.core.broker.groups_stage import (
     member,
     sync,
 )
-from tests.support.core.broker.stage import TOPIC_ID, batch
+from tests.support.core.broker.harness import TOPIC_ID, batch
 
 # --- somebody else's, and not yet ---------------------------------------------------------
 
@@ -55,7 +55,7 @@ def loading() -> Groups:
     groups = Groups(3)
     groups.ask(commit(), 9)
     groups.state(2, 1, to=[2])
-    groups.stage.wait(1, deliver=False)
+    groups.harness.wait(1, deliver=False)
     assert groups.shard(2).phase is ShardPhase.LOADING
     return groups
 
@@ -64,20 +64,20 @@ def test_requests_wait_for_a_shard_that_is_loaded() -> None:
     groups = loading()
     for request, version in everything():
         groups.say(request, version, to=2)
-    assert groups.stage[2].answers() == []
-    groups.stage.tell(1)
-    groups.stage.tell(3)
+    assert groups.harness[2].answers() == []
+    groups.harness.send_metadata(1)
+    groups.harness.send_metadata(3)
     groups.settle()
-    assert len(groups.stage[2].answers()) == len(everything())
-    assert [trace.groups for trace in groups.stage[2].traced(GroupsLoaded)] == [1]
+    assert len(groups.harness[2].answers()) == len(everything())
+    assert [trace.groups for trace in groups.harness[2].traced(GroupsLoaded)] == [1]
 
 
 def test_requests_wait_for_a_shard_for_a_limited_time() -> None:
     groups = loading()
     for request, version in everything():
         groups.say(request, version, to=2)
-    groups.stage.wait(LOAD_WAIT_MS + 200, deliver=False)
-    for response in groups.stage[2].answers():
+    groups.harness.wait(LOAD_WAIT_MS + 200, deliver=False)
+    for response in groups.harness[2].answers():
         # No member is removed while the coordinator is still loading.
         is_beat = isinstance(response, HeartbeatResponse)
         expected = set() if is_beat else {ErrorCode.COORDINATOR_LOAD_IN_PROGRESS}
@@ -95,12 +95,12 @@ def test_the_next_coordinator_shows_exactly_what_was_committed() -> None:
     groups.ask(commit(offset=5, member_id=id, generation_id_or_member_epoch=1), 9)
     # The next commit does not reach any follower.
     groups.say(commit(offset=6, member_id=id, generation_id_or_member_epoch=1), 9)
-    groups.stage.deliver(lambda source, target, message: isinstance(message, bus.Push))
-    assert groups.stage[1].answers() == []
+    groups.harness.deliver(lambda source, target, message: isinstance(message, bus.Push))
+    assert groups.harness[1].answers() == []
     log = groups.shard(1).log
     assert log.log_end_offset == log.high_watermark + 1
     groups.lead(2)
-    refused = groups.stage[1].answer()
+    refused = groups.harness[1].answer()
     assert errors_of(refused) == {ErrorCode.NOT_COORDINATOR}
     assert groups.offset(to=2) == 5
     heartbeat_request = HeartbeatRequest(group_id="g", generation_id=1, member_id=id)
@@ -114,10 +114,10 @@ def test_an_offset_is_never_shown_before_it_is_committed() -> None:
     groups.say(commit(offset=6), 9)
     assert groups.shard().log.high_watermark < groups.shard().log.log_end_offset
     groups.say(fetch(9), 9)
-    [shown] = groups.stage[1].answers()
+    [shown] = groups.harness[1].answers()
     assert shown.groups[0].topics[0].partitions[0].committed_offset == 5
     groups.settle()
-    assert errors_of(groups.stage[1].answer()) == set()
+    assert errors_of(groups.harness[1].answer()) == set()
     assert groups.offset() == 6
 
 
@@ -125,9 +125,9 @@ def test_the_next_coordinator_commits_offsets_that_it_has_received() -> None:
     groups = Groups(3)
     groups.ask(commit(offset=5), 9)
     groups.say(commit(offset=6), 9)
-    groups.stage.deliver(lambda source, target, message: isinstance(message, bus.Ack))
+    groups.harness.deliver(lambda source, target, message: isinstance(message, bus.Ack))
     groups.lead(2)
-    assert errors_of(groups.stage[1].answer()) == {ErrorCode.NOT_COORDINATOR}
+    assert errors_of(groups.harness[1].answer()) == {ErrorCode.NOT_COORDINATOR}
     assert groups.offset(to=2) == 6
 
 
@@ -136,9 +136,9 @@ def test_waiting_members_get_an_error_when_the_coordinator_loses_the_leadership(
     id = member(groups)
     groups.say(join(), 3)
     groups.settle()
-    assert groups.stage[1].answers() == []
+    assert groups.harness[1].answers() == []
     groups.lead(2)
-    assert errors_of(groups.stage[1].answer()) == {ErrorCode.NOT_COORDINATOR}
+    assert errors_of(groups.harness[1].answer()) == {ErrorCode.NOT_COORDINATOR}
     # The next coordinator begins a new rebalance when a member joins.
     heartbeat_request = HeartbeatRequest(group_id="g", generation_id=1, member_id=id)
     assert groups.ask(heartbeat_request, 4, to=2).error_code == 0
@@ -175,7 +175,7 @@ def test_groups_survive_a_restart_of_their_only_broker() -> None:
     groups = Groups()
     id = member(groups)
     groups.ask(commit(offset=5, member_id=id, generation_id_or_member_epoch=1), 9)
-    groups.stage.restart(1)
+    groups.harness.restart(1)
     groups.lead(1)
     assert groups.offset() == 5
     heartbeat_request = HeartbeatRequest(group_id="g", generation_id=1, member_id=id)
@@ -185,19 +185,19 @@ def test_groups_survive_a_restart_of_their_only_broker() -> None:
 def test_sessions_end_by_the_clock_of_the_broker() -> None:
     groups = Groups()
     member(groups)
-    groups.stage.wait(12_000)
+    groups.harness.wait(12_000)
     [described] = groups.ask(DescribeGroupsRequest(groups=["g"]), 5).groups
     assert (described.group_state, described.members) == ("Empty", [])
 
 
 def test_a_broker_that_closes_its_logs_coordinates_nothing_any_more() -> None:
     groups = Groups(2)
-    broker = groups.stage[1]
+    broker = groups.harness[1]
     broker.holds_syncs = True
     id = member(groups)
     groups.say(join(), 3)
     broker.answers()
-    broker.hears(COORDINATOR, bus.Stop(controlled=False))
+    broker.receive(COORDINATOR, bus.Stop(controlled=False))
     assert not broker.core.has_stopped
     assert [errors_of(response) for response in broker.answers()] == [{ErrorCode.NOT_COORDINATOR}]
     # The next leader may be able to write it.
@@ -212,7 +212,7 @@ def test_a_broker_that_closes_its_logs_coordinates_nothing_any_more() -> None:
 
 def create_orders_again(groups: Groups) -> None:
     other = bytes(range(32, 48))
-    groups.stage.dictate(
+    groups.harness.commit_metadata(
         r.TopicDeleted(TOPIC_ID),
         r.TopicCreated("orders", other),
         r.PartitionChanged(
@@ -270,7 +270,7 @@ def test_an_offset_whose_record_has_no_topic_id_applies_under_the_next_coordinat
 def test_a_topic_of_groups_that_is_deleted_takes_its_groups_along() -> None:
     groups = Groups()
     groups.ask(commit(), 9)
-    groups.stage.dictate(r.TopicDeleted(OFFSETS_ID))
+    groups.harness.commit_metadata(r.TopicDeleted(OFFSETS_ID))
     groups.settle()
     assert groups.shard() is None
     assert errors_of(groups.ask(commit(), 9)) == {ErrorCode.NOT_COORDINATOR}
@@ -278,13 +278,13 @@ def test_a_topic_of_groups_that_is_deleted_takes_its_groups_along() -> None:
 
 def poison(groups: Groups, batch: bytearray) -> None:
     """Produce a record to `__consumer_offsets`, as a client could try."""
-    core = groups.stage[1].core
+    core = groups.harness[1].core
     replica = core.replicas[OFFSETS]
-    turn = groups.stage[1].turn
-    turn.now_ms, turn.wall_ms = groups.stage[1].clock()
+    turn = groups.harness[1].turn
+    turn.now_ms, turn.wall_ms = groups.harness[1].clock()
     replica.log.append_broker_batch(turn, batch, replica.leader.leader_epoch)
     core.context.pending_work.mark_dirty(replica)
-    groups.stage[1].run()
+    groups.harness[1].run()
     groups.settle()
 
 
@@ -294,7 +294,7 @@ def test_a_record_that_cannot_be_decoded_stops_neither_broker_nor_log() -> None:
     key = encode_key(OffsetCommitKey("g", "orders", 0))
     poison(groups, build_batch([Record(b"\x00\x03\x00", key)]))
     groups.lead(2)
-    two = groups.stage[2]
+    two = groups.harness[2]
     assert groups.shard(2).phase is ShardPhase.FAILED
     assert not two.core.replicas[OFFSETS].offline
     assert any("cannot be loaded" in trace.text for trace in two.traced(Warned))
@@ -316,7 +316,7 @@ def test_clients_do_not_produce_into_the_log_of_groups() -> None:
         response = groups.ask(request, version)
         [part] = response.responses[0].partition_responses
         assert part.error_code == ErrorCode.INVALID_TOPIC_EXCEPTION
-    assert groups.stage[1].core.replicas[OFFSETS].log.log_end_offset == 0
+    assert groups.harness[1].core.replicas[OFFSETS].log.log_end_offset == 0
 
 
 def test_a_batch_that_cannot_be_decoded_stops_neither_broker_nor_log() -> None:
@@ -330,7 +330,7 @@ def test_a_batch_that_cannot_be_decoded_stops_neither_broker_nor_log() -> None:
     poison(groups, batch)
     groups.lead(2)
     assert groups.shard(2).phase is ShardPhase.FAILED
-    assert not groups.stage[2].core.replicas[OFFSETS].offline
+    assert not groups.harness[2].core.replicas[OFFSETS].offline
 
 
 def test_control_batches_in_the_log_of_groups_are_skipped() -> None:
@@ -345,13 +345,13 @@ def test_control_batches_in_the_log_of_groups_are_skipped() -> None:
 def test_a_damaged_log_of_groups_goes_offline() -> None:
     groups = Groups(1)
     groups.ask(commit(), 9)
-    disk = groups.stage[1].disk
+    disk = groups.harness[1].disk
     [path] = [f"{OFFSETS}/{name}" for name in disk.list(str(OFFSETS)) if name.endswith(".log")]
-    groups.stage[1].hears(SUPERVISOR, bus.Stop(controlled=False))
-    groups.stage.restart(1, "clean")
-    file = groups.stage[1].disk.files[path]
+    groups.harness[1].receive(SUPERVISOR, bus.Stop(controlled=False))
+    groups.harness.restart(1, "clean")
+    file = groups.harness[1].disk.files[path]
     file.data[70] ^= 0xFF
     groups.state(1, 1)
     groups.settle()
-    assert groups.stage[1].core.replicas[OFFSETS].offline
+    assert groups.harness[1].core.replicas[OFFSETS].offline
     assert errors_of(groups.ask(fetch(9), 9)) == {ErrorCode.NOT_COORDINATOR}

@@ -14,9 +14,9 @@ from kcluster.wire.messages.join_group import JoinGroupRequestProtocol
 from kcluster.wire.messages.list_groups import ListGroupsRequest
 from kcluster.wire.messages.share_acknowledge import ShareAcknowledgeRequest
 from kcluster.wire.messages.share_fetch import ShareFetchRequest
-from tests.support.core.broker.groups_stage import OFFSETS, Groups, delete, join, member
+from tests.support.core.broker.groups_harness import OFFSETS, Groups, delete, join, member
 from tests.support.core.broker.heartbeats import beat as consumer_beat
-from tests.support.core.broker.shares.stage import Queue
+from tests.support.core.broker.shares.harness import Queue
 from tests.support.core.coordinators.groups.streams import beat as streams_beat
 
 # --- JoinGroup ----------------------------------------------------------------------------
@@ -41,7 +41,7 @@ def test_a_refused_join_does_not_convert_an_empty_group(
     groups = Groups()
     groups.ask(make_heartbeat(), 1)
     groups.ask(make_heartbeat(epoch=-1), 1)
-    log = groups.stage[1].core.replicas[OFFSETS].log
+    log = groups.harness[1].core.replicas[OFFSETS].log
     end_offset = log.log_end_offset
     assert groups.ask(join(**fields), 9).error_code == error
     [listed] = groups.ask(ListGroupsRequest(), 5).groups
@@ -93,7 +93,7 @@ def test_a_fenced_static_member_does_not_learn_the_id_of_its_successor() -> None
     groups.say(join(group_instance_id="i"), 9)
     old_id = groups.shard().find_classic("g").static["i"]
     groups.say(join(group_instance_id="i"), 9)
-    response = groups.stage[1].answer()
+    response = groups.harness[1].answer()
     assert (response.error_code, response.member_id) == (ErrorCode.FENCED_INSTANCE_ID, old_id)
 
 
@@ -125,6 +125,6 @@ def test_share_sessions_are_unsupported_while_share_groups_are_turned_off(
     request_class: Any, epoch: int
 ) -> None:
     queue = Queue()
-    queue.stage.dictate(r.FeatureChanged(SHARE_VERSION, 0))
+    queue.harness.commit_metadata(r.FeatureChanged(SHARE_VERSION, 0))
     request = request_class(group_id="g", member_id="a", share_session_epoch=epoch)
     assert queue.ask(request, 2).error_code == ErrorCode.UNSUPPORTED_VERSION

@@ -14,12 +14,12 @@ from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from kcluster.wire.messages.fetch import FetchResponse
-from tests.support.core.broker.stage import Stage, fetch
+from tests.support.core.broker.harness import BrokerHarness, fetch
 
 
-def send(stage: Stage, request: Message, responses: list[Any], *, to: int = 2) -> None:
+def send(harness: BrokerHarness, request: Message, responses: list[Any], *, to: int = 2) -> None:
     """Have broker 1 send a request. `responses` gets its result."""
-    broker = stage[1]
+    broker = harness[1]
     broker.turn.now_ms, broker.turn.wall_ms = broker.clock()
     broker.core.context.bus_requests.send(
         broker.turn, to, request, lambda _, response: responses.append(response)
@@ -29,142 +29,142 @@ def send(stage: Stage, request: Message, responses: list[Any], *, to: int = 2) -
 
 @pytest.mark.parametrize("to", [1, 2])
 def test_a_broker_gets_a_response_from_every_broker_and_from_itself(to: int) -> None:
-    stage = Stage(2)
+    harness = BrokerHarness(2)
     responses = []
-    send(stage, DescribeClusterRequest(), responses, to=to)
+    send(harness, DescribeClusterRequest(), responses, to=to)
     assert responses == []
-    stage.deliver()
+    harness.deliver()
     [response] = responses
     assert isinstance(response, DescribeClusterResponse)
     assert [broker.broker_id for broker in response.brokers] == [1, 2]
-    stage.wait(2 * RESPONSE_MS)
+    harness.wait(2 * RESPONSE_MS)
     assert len(responses) == 1
 
 
 def test_a_response_does_not_wait_for_those_to_earlier_requests() -> None:
-    stage = Stage(2)
+    harness = BrokerHarness(2)
     responses = []
-    stage.create([2, 1])
-    send(stage, fetch(0, max_wait_ms=500), responses)
-    send(stage, DescribeClusterRequest(), responses)
-    stage.deliver()
+    harness.create([2, 1])
+    send(harness, fetch(0, max_wait_ms=500), responses)
+    send(harness, DescribeClusterRequest(), responses)
+    harness.deliver()
     assert [type(response) for response in responses] == [DescribeClusterResponse]
-    stage.wait(500)
+    harness.wait(500)
     assert [type(response) for response in responses] == [DescribeClusterResponse, FetchResponse]
 
 
 @pytest.mark.parametrize("lost", [bus.KafkaRequest, bus.KafkaResponse])
 def test_a_lost_message_ends_the_request_without_a_response(lost: type[Any]) -> None:
-    stage = Stage(2)
+    harness = BrokerHarness(2)
     responses = []
-    send(stage, DescribeClusterRequest(), responses)
-    stage.deliver(drop=lambda source, target, message: isinstance(message, lost))
-    stage.wait(RESPONSE_MS - 1)
+    send(harness, DescribeClusterRequest(), responses)
+    harness.deliver(drop=lambda source, target, message: isinstance(message, lost))
+    harness.wait(RESPONSE_MS - 1)
     assert responses == []
-    stage.wait(1)
+    harness.wait(1)
     assert responses == [None]
 
 
 def test_a_late_response_and_one_of_another_broker_are_ignored() -> None:
-    stage = Stage(3)
+    harness = BrokerHarness(3)
     responses = []
-    send(stage, DescribeClusterRequest(), responses)
-    assert len(stage.waiting(bus.KafkaRequest)) == 1
-    request = stage.wires.pop()
-    stage.wires.append((request[0], 3, *request[2:]))
-    stage.deliver()
+    send(harness, DescribeClusterRequest(), responses)
+    assert len(harness.waiting(bus.KafkaRequest)) == 1
+    request = harness.wires.pop()
+    harness.wires.append((request[0], 3, *request[2:]))
+    harness.deliver()
     assert responses == []
-    stage.wait(RESPONSE_MS)
-    stage.wires.append(request)
-    stage.deliver()
+    harness.wait(RESPONSE_MS)
+    harness.wires.append(request)
+    harness.deliver()
     assert responses == [None]
 
 
 def test_no_response_is_expected_of_a_broker_that_has_died() -> None:
-    stage = Stage(2)
+    harness = BrokerHarness(2)
     responses = []
-    send(stage, DescribeClusterRequest(), responses)
-    stage[1].hears(SUPERVISOR, bus.Died(2, 1))
+    send(harness, DescribeClusterRequest(), responses)
+    harness[1].receive(SUPERVISOR, bus.Died(2, 1))
     assert responses == [None]
-    send(stage, DescribeClusterRequest(), responses)
-    stage.wait(1, deliver=False)
+    send(harness, DescribeClusterRequest(), responses)
+    harness.wait(1, deliver=False)
     assert responses == [None, None]
 
 
 def test_a_response_to_the_previous_incarnation_is_ignored() -> None:
-    stage = Stage(2)
+    harness = BrokerHarness(2)
     responses = []
-    send(stage, DescribeClusterRequest(), responses)
-    [late] = stage.wires
-    stage.restart(1)
-    send(stage, DescribeClusterRequest(), responses)
-    [request] = stage.wires
-    stage.wires = [late]
-    stage.deliver()
+    send(harness, DescribeClusterRequest(), responses)
+    [late] = harness.wires
+    harness.restart(1)
+    send(harness, DescribeClusterRequest(), responses)
+    [request] = harness.wires
+    harness.wires = [late]
+    harness.deliver()
     assert responses == []
-    stage.wires = [request]
-    stage.deliver()
+    harness.wires = [request]
+    harness.deliver()
     assert [type(response) for response in responses] == [DescribeClusterResponse]
 
 
 def test_a_request_that_arrives_twice_or_after_a_later_one_is_ignored() -> None:
     """TXN-2. The marker of a transaction would end the next one of the same producer."""
-    stage = Stage(2)
+    harness = BrokerHarness(2)
     responses = []
-    send(stage, DescribeClusterRequest(), responses)
-    send(stage, DescribeClusterRequest(), responses)
-    first, second = stage.wires
-    stage.wires = [second, first, second]
-    stage.deliver()
+    send(harness, DescribeClusterRequest(), responses)
+    send(harness, DescribeClusterRequest(), responses)
+    first, second = harness.wires
+    harness.wires = [second, first, second]
+    harness.deliver()
     assert len(responses) == 1
     # Its number is higher after a restart, so the other broker does not ignore it.
-    stage.restart(1)
-    send(stage, DescribeClusterRequest(), responses)
-    stage.deliver()
+    harness.restart(1)
+    send(harness, DescribeClusterRequest(), responses)
+    harness.deliver()
     assert len(responses) == 2
 
 
 def test_a_broker_that_stood_still_does_not_serve_what_arrived_meanwhile() -> None:
     """TXN-2. By now, other brokers may have served repeated requests."""
-    stage = Stage(2)
+    harness = BrokerHarness(2)
     responses = []
-    send(stage, DescribeClusterRequest(), responses)
-    stage[2].run(ProcessStalled(10_000))
-    stage.deliver()
-    [heartbeat] = stage[2].heard(bus.Heartbeat)[-1:]
+    send(harness, DescribeClusterRequest(), responses)
+    harness[2].run(ProcessStalled(10_000))
+    harness.deliver()
+    [heartbeat] = harness[2].take_messages(bus.Heartbeat)[-1:]
     reply = bus.HeartbeatReply(heartbeat.broker_epoch, heartbeat.nonce, is_fenced=False)
-    stage[2].hears(COORDINATOR, reply)
-    assert stage[2].core.state.may_serve
-    stage.deliver()
+    harness[2].receive(COORDINATOR, reply)
+    assert harness[2].core.state.may_serve
+    harness.deliver()
     assert responses == []
 
 
 def test_a_broker_waits_longer_after_a_late_response_until_one_is_quick() -> None:
-    stage = Stage(2)
+    harness = BrokerHarness(2)
     responses = []
     for _ in range(2):
-        send(stage, DescribeClusterRequest(), responses)
-        stage.wait(RESPONSE_MS + 1000, deliver=False)
-        stage.deliver()
+        send(harness, DescribeClusterRequest(), responses)
+        harness.wait(RESPONSE_MS + 1000, deliver=False)
+        harness.deliver()
     assert [type(response) for response in responses] == [type(None), DescribeClusterResponse]
-    send(stage, DescribeClusterRequest(), responses)
-    stage.deliver()
-    send(stage, DescribeClusterRequest(), responses)
-    stage.wait(RESPONSE_MS, deliver=False)
+    send(harness, DescribeClusterRequest(), responses)
+    harness.deliver()
+    send(harness, DescribeClusterRequest(), responses)
+    harness.wait(RESPONSE_MS, deliver=False)
     assert responses[3:] == [None]
 
 
 @pytest.mark.parametrize("is_fenced", [False, True])
 def test_a_broker_no_longer_counts_as_slow_when_it_is_fenced_or_after_a_while(is_fenced) -> None:
-    stage = Stage(2)
+    harness = BrokerHarness(2)
     responses = []
-    send(stage, DescribeClusterRequest(), responses)
-    stage.wait(RESPONSE_MS - 1, deliver=False)
-    stage.deliver()
+    send(harness, DescribeClusterRequest(), responses)
+    harness.wait(RESPONSE_MS - 1, deliver=False)
+    harness.deliver()
     if is_fenced:
-        stage.dictate(r.BrokerFenced(2, stage[2].core.epoch))
+        harness.commit_metadata(r.BrokerFenced(2, harness[2].core.epoch))
     else:
-        stage.wait(SLOW_RESPONSE_MAX_MS)
-    send(stage, DescribeClusterRequest(), responses)
-    stage.wait(RESPONSE_MS, deliver=False)
+        harness.wait(SLOW_RESPONSE_MAX_MS)
+    send(harness, DescribeClusterRequest(), responses)
+    harness.wait(RESPONSE_MS, deliver=False)
     assert responses[1:] == [None]

@@ -1,7 +1,7 @@
 """Large groups, and large numbers of groups, do not hold up their broker (INV-21).
 
 The tests count lines of Python or the work of a turn, because the time depends on the machine.
-`tests/measure/group_turns.py` measures the time.
+`tests/programs/measure/group_turns.py` measures the time.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ from kcluster.wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbe
 from kcluster.wire.messages.delete_groups import DeleteGroupsRequest
 from kcluster.wire.messages.join_group import JoinGroupRequestProtocol
 from kcluster.wire.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
-from tests.support.core.broker.groups_stage import OFFSETS_ID, commit, join, sync
-from tests.support.core.broker.shares.stage import Queue
-from tests.support.core.coordinators.groups.playbook import Commit, Story
+from tests.support.core.broker.groups_harness import OFFSETS_ID, commit, join, sync
+from tests.support.core.broker.shares.harness import Queue
+from tests.support.core.coordinators.groups.harness import Commit, Story
 from tests.support.line_count import lines_run
 
 Heartbeat = Callable[..., Any]
@@ -63,15 +63,15 @@ def create_topics(queue: Queue, numbers: range, partitions: int = 1) -> list[str
         id = name.encode().ljust(16)
         records.append(r.TopicCreated(name, id))
         records += [r.PartitionChanged(id, index, [9], [9], 9, 0, 0) for index in range(partitions)]
-    queue.stage.dictate(*records)
+    queue.harness.commit_metadata(*records)
     return names
 
 
 def cost_of_request(queue: Queue, request: Any) -> int:
-    queue.stage.wait(100)
+    queue.harness.wait(100)
     cost = lines_run(lambda: queue.say(request, 1))
     queue.settle()
-    assert not queue.stage[1].answer().error_code
+    assert not queue.harness[1].answer().error_code
     return cost
 
 
@@ -125,12 +125,12 @@ def large_group(heartbeat: Heartbeat, members: str) -> Queue:
     queue = Queue()
     topics = create_topics(queue, range(1), partitions=2_000)
     queue.ask(heartbeat(members[0], topics=topics), 1)
-    queue.stage.wait(100)
+    queue.harness.wait(100)
     for member in members:
         queue.ask(heartbeat(member, topics=topics), 1)
-        queue.stage.wait(10)
+        queue.harness.wait(10)
     queue.elect(OFFSETS_ID, 1)
-    queue.stage.wait(10)
+    queue.harness.wait(10)
     return queue
 
 
@@ -142,13 +142,13 @@ def members_of(queue: Queue) -> str:
 
 def wait_for_first_expiry(queue: Queue) -> None:
     members = members_of(queue)
-    queue.stage.wait(SESSION_MS - 100)
+    queue.harness.wait(SESSION_MS - 100)
     while members_of(queue) == members:
-        queue.stage.wait(1)
+        queue.harness.wait(1)
 
 
 def answered_members(queue: Queue) -> str:
-    return "".join(response.member_id for response in queue.stage[1].answers())
+    return "".join(response.member_id for response in queue.harness[1].answers())
 
 
 @EACH_KIND
@@ -158,7 +158,7 @@ def test_members_that_join_a_large_group_at_once_get_a_turn_each(heartbeat: Hear
         queue.say(heartbeat(member, topics=["topic-0"]), 1)
     for member in "bcd":
         assert answered_members(queue) == member
-        queue.stage.wait(1)
+        queue.harness.wait(1)
 
 
 @EACH_KIND
@@ -167,21 +167,21 @@ def test_another_group_does_not_wait_for_all_members_of_a_large_one(heartbeat: H
     for member in "bcde":
         queue.say(heartbeat(member, topics=["topic-0"]), 1)
     queue.say(consumer_heartbeat("x", topics=["orders"], group="other"), 1)
-    queue.stage.wait(10)
+    queue.harness.wait(10)
     assert answered_members(queue) == "bcxde"
 
 
 def test_a_stall_does_not_postpone_the_waiting_decisions() -> None:
     queue = large_group(consumer_heartbeat, "a")
-    broker = queue.stage[1]
+    broker = queue.harness[1]
     for member in "bc":
         queue.say(consumer_heartbeat(member, topics=["topic-0"]), 1)
-    queue.stage.now_ms += 4_000
+    queue.harness.now_ms += 4_000
     broker.run(ProcessStalled(4_000))
-    nonce = broker.heard(bus.Heartbeat)[-1].nonce
-    broker.hears(COORDINATOR, bus.HeartbeatReply(broker.core.epoch, nonce, False))
+    nonce = broker.take_messages(bus.Heartbeat)[-1].nonce
+    broker.receive(COORDINATOR, bus.HeartbeatReply(broker.core.epoch, nonce, False))
     queue.say(consumer_heartbeat("x", topics=["orders"], group="other"), 1)
-    queue.stage.wait(10)
+    queue.harness.wait(10)
     assert answered_members(queue) == "bcx"
 
 
@@ -190,17 +190,17 @@ def test_members_of_a_large_group_do_not_all_expire_in_one_turn(heartbeat: Heart
     queue = large_group(heartbeat, "abc")
     wait_for_first_expiry(queue)
     assert "c" in members_of(queue)
-    queue.stage.wait(10)
+    queue.harness.wait(10)
     assert members_of(queue) == ""
 
 
 @EACH_KIND
 def test_a_member_whose_heartbeat_waits_in_the_queue_does_not_expire(heartbeat: Heartbeat) -> None:
     queue = large_group(heartbeat, "a")
-    queue.stage.wait(SESSION_MS - 13)
+    queue.harness.wait(SESSION_MS - 13)
     for member in "bcdefa":
         queue.say(heartbeat(member, topics=["topic-0"]), 1)
-    queue.stage.wait(100)
+    queue.harness.wait(100)
     assert answered_members(queue) == "bcdefa"
     assert members_of(queue) == "abcdef"
 
@@ -212,8 +212,8 @@ def test_a_former_coordinator_makes_no_waiting_decision(heartbeat: Heartbeat) ->
     members = members_of(queue)
     queue.say(heartbeat("d", topics=["topic-0"]), 1)
     queue.elect(OFFSETS_ID, -1)
-    queue.stage.wait(10)
-    assert queue.stage[1].answer().error_code == ErrorCode.NOT_COORDINATOR
+    queue.harness.wait(10)
+    assert queue.harness[1].answer().error_code == ErrorCode.NOT_COORDINATOR
     queue.elect(OFFSETS_ID, 1)
     assert members_of(queue) == members
 
@@ -225,8 +225,8 @@ def test_a_request_is_refused_while_too_many_decisions_wait(
     queue = large_group(consumer_heartbeat, "a")
     for member in "bcd":
         queue.say(consumer_heartbeat(member, topics=["topic-0"]), 1)
-    queue.stage.wait(10)
-    errors = [response.error_code for response in queue.stage[1].answers()]
+    queue.harness.wait(10)
+    errors = [response.error_code for response in queue.harness[1].answers()]
     assert errors == [ErrorCode.NONE, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.NONE]
     assert not queue.ask(consumer_heartbeat("d", topics=["topic-0"]), 1).error_code
 
@@ -237,11 +237,11 @@ def test_many_groups_are_deleted_in_several_turns() -> None:
     for group in groups:
         queue.ask(commit(group_id=group), 9)
     queue.say(DeleteGroupsRequest(groups_names=groups), 2)
-    queue.stage.wait(0)
+    queue.harness.wait(0)
     assert 200 <= len(queue.shard().groups) < 400
-    queue.stage.wait(10)
+    queue.harness.wait(10)
     assert not queue.shard().groups
-    results = queue.stage[1].answer().results
+    results = queue.harness[1].answer().results
     assert [(result.group_id, result.error_code) for result in results] == [(g, 0) for g in groups]
 
 
@@ -269,7 +269,7 @@ def test_subscriptions_are_not_decoded_while_no_offset_is_old_enough_to_expire()
         protocol = JoinGroupRequestProtocol("range", encode_subscription(subscription))
         joined = queue.ask(join(protocols=[protocol]), 3)
         assert not queue.ask(sync(joined.member_id), 5).error_code
-        return lines_run(lambda: queue.shard().expire_offsets_and_groups(queue.stage[1].turn))
+        return lines_run(lambda: queue.shard().expire_offsets_and_groups(queue.harness[1].turn))
 
     assert cost(topics=100) == cost(topics=1)
 
@@ -281,7 +281,7 @@ def test_the_states_of_many_partitions_are_stored_in_several_turns() -> None:
     queue = Queue()
     topics = create_topics(queue, range(1), partitions=2_500)
     queue.say(share_heartbeat("a", topics=topics), 1)
-    queue.stage.deliver()
+    queue.harness.deliver()
     assert len(queue.states()) == 2_000
     queue.settle()
     assert len(queue.states()) == 2_500

@@ -25,11 +25,17 @@ from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.messages.init_producer_id import InitProducerIdRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 from kcluster.wire.messages.share_group_describe import ShareGroupDescribeRequest
-from tests.support.core.broker import groups_stage
-from tests.support.core.broker.shares.stage import Queue
-from tests.support.core.broker.stage import TOPIC_ID, Stage, batch, produce, produced
-from tests.support.core.broker.transactions_stage import Transactions, add, end, errors, initialize
-from tests.support.core.log.bench import forged
+from tests.support.core.broker import groups_harness
+from tests.support.core.broker.harness import TOPIC_ID, BrokerHarness, batch, produce, produced
+from tests.support.core.broker.shares.harness import Queue
+from tests.support.core.broker.transactions_harness import (
+    Transactions,
+    add,
+    end,
+    errors,
+    initialize,
+)
+from tests.support.core.log.harness import forged
 
 LOADING = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
 BUSY = ErrorCode.CONCURRENT_TRANSACTIONS
@@ -43,10 +49,10 @@ def like(request: pytest.FixtureRequest) -> Any:
     return request.param
 
 
-def create(stage: Stage, error: ErrorCode = ErrorCode.NONE) -> str:
+def create(harness: BrokerHarness, error: ErrorCode = ErrorCode.NONE) -> str:
     """Play the controller for the topic that broker 1 wants to create. Returns its name."""
-    [forward] = stage[1].heard(bus.Forward)
-    [topic] = decode(CreateTopicsRequest, stage.payloads[-1][0], forward.api_version).topics
+    [forward] = harness[1].take_messages(bus.Forward)
+    [topic] = decode(CreateTopicsRequest, harness.payloads[-1][0], forward.api_version).topics
     if not error:
         partition = r.PartitionChanged(
             topic_id=TOPIC_ID,
@@ -57,10 +63,10 @@ def create(stage: Stage, error: ErrorCode = ErrorCode.NONE) -> str:
             leader_epoch=0,
             partition_epoch=0,
         )
-        stage.dictate(r.TopicCreated(topic.name, TOPIC_ID), partition)
+        harness.commit_metadata(r.TopicCreated(topic.name, TOPIC_ID), partition)
     response = CreateTopicsResponse(topics=[CreatableTopicResult(topic.name, error_code=error)])
     body = encode(response, forward.api_version)
-    stage[1].hears(COORDINATOR, bus.Forwarded(forward.correlation), body)
+    harness[1].receive(COORDINATOR, bus.Forwarded(forward.correlation), body)
     return topic.name
 
 
@@ -74,46 +80,46 @@ def started(brokers: int, like_kafka: dict[str, str]) -> tuple[Transactions, Pro
 
 
 def test_a_topic_that_metadata_creates_is_unknown_in_the_first_response(like: Any) -> None:
-    stage = Stage(**like)
-    stage[1].asks(ORDERS, 12)
-    assert create(stage) == "orders"
-    assert stage[1].answer().topics[0].error_code == (UNKNOWN if like else 0)
-    stage[1].asks(ORDERS, 12)
-    assert len(stage[1].answer().topics[0].partitions) == 1
+    harness = BrokerHarness(**like)
+    harness[1].send_request(ORDERS, 12)
+    assert create(harness) == "orders"
+    assert harness[1].answer().topics[0].error_code == (UNKNOWN if like else 0)
+    harness[1].send_request(ORDERS, 12)
+    assert len(harness[1].answer().topics[0].partitions) == 1
 
 
 def test_a_deleted_topic_is_unknown_before_it_is_created_again(like: Any) -> None:
-    stage = Stage(**like)
-    stage.dictate(r.TopicCreated("orders", bytes(range(1, 17))))
-    stage.dictate(r.TopicDeleted(bytes(range(1, 17))))
-    stage[1].asks(ORDERS, 12)
-    assert create(stage) == "orders"
-    assert stage[1].answer().topics[0].error_code == (UNKNOWN if like else 0)
+    harness = BrokerHarness(**like)
+    harness.commit_metadata(r.TopicCreated("orders", bytes(range(1, 17))))
+    harness.commit_metadata(r.TopicDeleted(bytes(range(1, 17))))
+    harness[1].send_request(ORDERS, 12)
+    assert create(harness) == "orders"
+    assert harness[1].answer().topics[0].error_code == (UNKNOWN if like else 0)
 
 
 def test_metadata_does_not_say_why_a_topic_was_not_created(like: Any) -> None:
-    stage = Stage(**like)
+    harness = BrokerHarness(**like)
     error = ErrorCode.INVALID_REPLICATION_FACTOR
-    stage[1].asks(ORDERS, 12)
-    create(stage, error)
-    assert stage[1].answer().topics[0].error_code == (UNKNOWN if like else error)
+    harness[1].send_request(ORDERS, 12)
+    create(harness, error)
+    assert harness[1].answer().topics[0].error_code == (UNKNOWN if like else error)
 
 
 @pytest.mark.parametrize(("key_type", "topic"), [(0, OFFSETS_TOPIC), (1, TRANSACTIONS_TOPIC)])
 def test_the_first_find_coordinator_finds_none(like: Any, key_type: int, topic: str) -> None:
-    stage = Stage(**like)
+    harness = BrokerHarness(**like)
     request = FindCoordinatorRequest(key="g", key_type=key_type)
-    stage[1].asks(request, 3)
-    assert create(stage) == topic
-    assert stage[1].answer().error_code == (ErrorCode.COORDINATOR_NOT_AVAILABLE if like else 0)
-    stage[1].asks(request, 3)
-    assert stage[1].answer().node_id == 1
+    harness[1].send_request(request, 3)
+    assert create(harness) == topic
+    assert harness[1].answer().error_code == (ErrorCode.COORDINATOR_NOT_AVAILABLE if like else 0)
+    harness[1].send_request(request, 3)
+    assert harness[1].answer().node_id == 1
 
 
 def test_a_group_coordinator_refuses_requests_while_it_loads(like: Any) -> None:
-    groups = groups_stage.Groups(2, leader=2, **like)
+    groups = groups_harness.Groups(2, leader=2, **like)
     groups.state(1, groups.epoch)
-    assert groups.ask(groups_stage.fetch(9), 9).groups[0].error_code == (LOADING if like else 0)
+    assert groups.ask(groups_harness.fetch(9), 9).groups[0].error_code == (LOADING if like else 0)
     groups.settle()
     assert groups.offset() == -1
 
@@ -128,13 +134,13 @@ def test_a_transaction_coordinator_refuses_requests_while_it_loads(like: Any) ->
 
 
 def test_producers_wait_for_each_block_of_ids_but_the_first(like: Any) -> None:
-    broker = Stage(**like)[1]
+    broker = BrokerHarness(**like)[1]
     request = InitProducerIdRequest(transactional_id=None)
 
     def ask(first: int) -> int:
-        broker.asks(request, 5)
-        for allocation in broker.heard(bus.AllocateProducerIds):
-            broker.hears(COORDINATOR, bus.ProducerIdBlock(allocation.request, first, 1))
+        broker.send_request(request, 5)
+        for allocation in broker.take_messages(bus.AllocateProducerIds):
+            broker.receive(COORDINATOR, bus.ProducerIdBlock(allocation.request, first, 1))
         response = broker.answer()
         return int(response.error_code or response.producer_id)
 
@@ -144,13 +150,13 @@ def test_producers_wait_for_each_block_of_ids_but_the_first(like: Any) -> None:
 @pytest.mark.parametrize("version", [3, 5], ids=["client", "broker"])
 def test_only_brokers_wait_until_the_last_transaction_has_ended(like: Any, version: int) -> None:
     transactions, producer = started(2, like)
-    broker = transactions.stage[1]
+    broker = transactions.harness[1]
     transactions.ask(add(producer, 0, 1), 3)
-    broker.asks(end(producer), 4, 100)
-    broker.asks(add(producer, 0), version, 101)
+    broker.send_request(end(producer), 4, 100)
+    broker.send_request(add(producer, 0), version, 101)
     while not broker.replies:
-        transactions.stage.deliver_one(0)
-    transactions.stage.wait(0, deliver=False)
+        transactions.harness.deliver_one(0)
+    transactions.harness.wait(0, deliver=False)
     transactions.settle()
     ended, added = broker.answers()
     is_refused = like and version == 3
@@ -167,13 +173,15 @@ def test_a_new_producer_has_to_ask_again_when_a_transaction_is_open(like: Any) -
 
 def test_a_producer_of_version_2_is_not_fenced_while_its_transaction_ends(like: Any) -> None:
     transactions, producer = started(2, like)
-    broker = transactions.stage[1]
+    broker = transactions.harness[1]
     transactions.ask(add(producer, 0, 1), 5)
-    broker.asks(end(producer), 5, 100)
-    broker.asks(end(ProducerIdAndEpoch(producer.id, producer.epoch + 1), commits=False), 5, 101)
+    broker.send_request(end(producer), 5, 100)
+    broker.send_request(
+        end(ProducerIdAndEpoch(producer.id, producer.epoch + 1), commits=False), 5, 101
+    )
     while not broker.replies:
-        transactions.stage.deliver_one(0)
-    transactions.stage.wait(0, deliver=False)
+        transactions.harness.deliver_one(0)
+    transactions.harness.wait(0, deliver=False)
     transactions.settle()
     assert [response.error_code for response in broker.answers()] == [0, BUSY if like else 0]
 
@@ -186,16 +194,16 @@ def test_an_abort_without_partitions_is_refused(like: Any) -> None:
 
 def test_an_abort_after_a_commit_is_refused_although_the_producer_has_gone_on(like: Any) -> None:
     transactions, producer = started(2, like)
-    broker = transactions.stage[1]
+    broker = transactions.harness[1]
     transactions.ask(add(producer, 0, 1), 3)
 
     def loses_markers(source: int, target: int, message: bus.Message) -> bool:
         return isinstance(message, bus.KafkaRequest)
 
-    broker.asks(end(producer), 4, 100)
-    transactions.stage.deliver(loses_markers)
-    broker.asks(add(producer, 0), 3, 101)
-    transactions.stage.wait(20_000)
+    broker.send_request(end(producer), 4, 100)
+    transactions.harness.deliver(loses_markers)
+    broker.send_request(add(producer, 0), 3, 101)
+    transactions.harness.wait(20_000)
     assert errors(broker.answers()[1]) == [BUSY]
     assert transactions.state() == "COMPLETE_COMMIT"
     expected = ErrorCode.INVALID_TXN_STATE if like else 0
@@ -216,15 +224,15 @@ def test_share_groups_are_not_described_while_they_are_turned_off(like: Any) -> 
     request = ShareGroupDescribeRequest(group_ids=["g"])
     queue.join()
     assert queue.ask(request, 1).groups[0].error_code == 0
-    queue.stage.dictate(r.FeatureChanged(SHARE_VERSION, 0))
+    queue.harness.commit_metadata(r.FeatureChanged(SHARE_VERSION, 0))
     expected = ErrorCode.UNSUPPORTED_VERSION if like else 0
     assert queue.ask(request, 1).groups[0].error_code == expected
 
 
 @pytest.mark.parametrize(("release", "source"), [("", 4), ("4.0", 4), ("4.1", 3)])
 def test_min_insync_replicas_is_a_setting_of_the_cluster(release: str, source: int) -> None:
-    stage = Stage(min_insync_replicas="2", **({"like_kafka": release} if release else {}))
-    stage.create([1])
+    harness = BrokerHarness(min_insync_replicas="2", **({"like_kafka": release} if release else {}))
+    harness.create([1])
     name = "min.insync.replicas"
     resources = [
         DescribeConfigsResource(kind, resource_name, [name])
@@ -232,25 +240,25 @@ def test_min_insync_replicas_is_a_setting_of_the_cluster(release: str, source: i
     ]
 
     def described() -> list[list[tuple[str, int]]]:
-        stage[1].asks(DescribeConfigsRequest(resources=resources), 4)
-        results = stage[1].answer().results
+        harness[1].send_request(DescribeConfigsRequest(resources=resources), 4)
+        results = harness[1].answer().results
         return [
             [(config.value, config.config_source) for config in result.configs]
             for result in results
         ]
 
     assert described() == [[("2", source)], [("2", 3)] if source == 3 else []]
-    stage.dictate(r.ConfigChanged(BROKER_RESOURCE, "", name, "1"))
+    harness.commit_metadata(r.ConfigChanged(BROKER_RESOURCE, "", name, "1"))
     assert described() == [[("1", 3)], [("1", 3)]]
 
 
 def test_records_are_validated_on_the_fast_path_too(like: Any) -> None:
-    stage = Stage(**like)
-    stage.create([1])
+    harness = BrokerHarness(**like)
+    harness.create([1])
     wrong = forged(bytearray(batch(b"a", b"b")), count=1, last_offset_delta=0)
     codes = []
     for data in (batch(b"a", b"b"), batch(b"c", b"d"), bytes(wrong)):
-        stage[1].asks(produce(data=data), 9)
-        codes.append(produced(stage[1].answer()).error_code)
+        harness[1].send_request(produce(data=data), 9)
+        codes.append(produced(harness[1].answer()).error_code)
     assert codes == [0, 0, ErrorCode.INVALID_RECORD if like else 0]
-    assert stage[1].log.log_end_offset == (4 if like else 5)
+    assert harness[1].log.log_end_offset == (4 if like else 5)

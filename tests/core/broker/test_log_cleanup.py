@@ -7,25 +7,25 @@ import pytest
 from kcluster.wire.bus.log_cleanup import CleanedLog, CleanedUp, CleanUp, KeepReason
 from kcluster.wire.records.batches import Record, build_batch
 from tests.support.core.broker.compacting import (
-    compacting_stage,
+    compacting_harness,
     end,
     requested_compaction,
     work,
     write,
 )
-from tests.support.core.broker.stage import Stage, produce
+from tests.support.core.broker.harness import BrokerHarness, produce
 from tests.support.core.broker.trimming import filled
-from tests.support.core.broker.wide_topic import empty_wide_stage
+from tests.support.core.broker.wide_topic import empty_wide_harness
 
 CLIENT = -3
 DAY_MS = 86_400_000
 WALL_MS = 1_700_000_000_000
 
 
-def clean(stage: Stage, id: int = 1, *topics: str) -> CleanedLog | None:
-    stage[id].hears(CLIENT, CleanUp(5, list(topics)), epoch=0)
-    stage.wait(20)
-    [response] = stage[id].heard(CleanedUp)
+def clean(harness: BrokerHarness, id: int = 1, *topics: str) -> CleanedLog | None:
+    harness[id].receive(CLIENT, CleanUp(5, list(topics)), epoch=0)
+    harness.wait(20)
+    [response] = harness[id].take_messages(CleanedUp)
     assert response.request == 5
     log: CleanedLog | None
     [log] = response.logs or [None]
@@ -33,18 +33,18 @@ def clean(stage: Stage, id: int = 1, *topics: str) -> CleanedLog | None:
 
 
 def test_the_leader_deletes_and_then_its_followers_without_a_periodic_check() -> None:
-    stage = filled(3, retention_ms="1000", segment_bytes="200")
-    stage.wait(2000)
-    size = stage[1].log.size_bytes
-    leads = clean(stage)
+    harness = filled(3, retention_ms="1000", segment_bytes="200")
+    harness.wait(2000)
+    size = harness[1].log.size_bytes
+    leads = clean(harness)
     assert leads is not None
     assert (leads.segments, leads.size_bytes, leads.log_start_offset) == (5, size, 10)
     assert (leads.isr, leads.kept) == ([1, 2, 3], KeepReason.NO_RECORDS)
     for id in (2, 3):
-        follows = clean(stage, id)
+        follows = clean(harness, id)
         assert follows is not None
         assert (follows.log_start_offset, follows.isr) == (10, [])
-        assert stage[id].log.segment_sizes() == [(10, 0)]
+        assert harness[id].log.segment_sizes() == [(10, 0)]
 
 
 @pytest.mark.parametrize(
@@ -66,42 +66,42 @@ def test_the_leader_deletes_and_then_its_followers_without_a_periodic_check() ->
     ],
 )
 def test_what_is_kept_has_a_reason(configs: dict[str, str], why: str) -> None:
-    stage = filled(1, **configs)
-    log = clean(stage)
+    harness = filled(1, **configs)
+    log = clean(harness)
     assert log is not None
     assert (log.segments, log.kept) == (0, why)
 
 
 def test_one_new_record_keeps_the_segment_that_it_is_in() -> None:
-    stage = filled(1, retention_ms="1000")
-    stage.wait(2000)
-    record = Record(b"now", timestamp=WALL_MS + stage.now_ms)
-    stage[1].asks(produce(data=bytes(build_batch([record]))), 9)
-    log = clean(stage)
+    harness = filled(1, retention_ms="1000")
+    harness.wait(2000)
+    record = Record(b"now", timestamp=WALL_MS + harness.now_ms)
+    harness[1].send_request(produce(data=bytes(build_batch([record]))), 9)
+    log = clean(harness)
     assert log is not None
     assert (log.segments, log.kept, log.limit) == (0, KeepReason.ACTIVE, 1000)
     assert log.value < 100
 
 
 def test_only_the_topics_of_the_request_are_cleaned_up() -> None:
-    stage = filled(1, retention_ms="1000")
-    stage.wait(2000)
-    assert clean(stage, 1, "payments") is None
-    assert stage[1].log.log_start_offset == 0
-    assert clean(stage, 1, "payments", "orders") is not None
-    assert stage[1].log.log_start_offset == 10
+    harness = filled(1, retention_ms="1000")
+    harness.wait(2000)
+    assert clean(harness, 1, "payments") is None
+    assert harness[1].log.log_start_offset == 0
+    assert clean(harness, 1, "payments", "orders") is not None
+    assert harness[1].log.log_start_offset == 10
 
 
 def test_a_log_is_compacted_without_waiting_for_the_next_check() -> None:
-    stage = compacting_stage()
-    write(stage, 20)
-    log = clean(stage)
+    harness = compacting_harness()
+    write(harness, 20)
+    log = clean(harness)
     assert log is not None
     assert not log.is_done
-    job = requested_compaction(stage)
-    work(stage[1])
-    end(stage[1], job)
-    log = clean(stage)
+    job = requested_compaction(harness)
+    work(harness[1])
+    end(harness[1], job)
+    log = clean(harness)
     assert log is not None
     assert (log.is_done, log.compactions, log.compacted) == (True, 1, (18, 2))
 
@@ -117,7 +117,7 @@ def test_a_request_is_not_searched_for_the_topic_of_each_replica() -> None:
             comparisons += 1
             return super().__eq__(other)
 
-    stage = empty_wide_stage(brokers=1, partitions=20)
-    stage[1].hears(CLIENT, CleanUp(5, [Name(f"other-{n}") for n in range(20)]), epoch=0)
-    assert stage[1].heard(CleanedUp) == [CleanedUp(5, [])]
+    harness = empty_wide_harness(brokers=1, partitions=20)
+    harness[1].receive(CLIENT, CleanUp(5, [Name(f"other-{n}") for n in range(20)]), epoch=0)
+    assert harness[1].take_messages(CleanedUp) == [CleanedUp(5, [])]
     assert comparisons <= 20

@@ -30,7 +30,15 @@ from kcluster.wire.messages.offset_for_leader_epoch import (
     OffsetForLeaderTopic,
 )
 from tests.support.core.broker.apis.fake_broker import FakeBroker, ask, image, led
-from tests.support.core.broker.stage import TOPIC_ID, TP, Stage, fetch, fetched, produce, produced
+from tests.support.core.broker.harness import (
+    TOPIC_ID,
+    TP,
+    BrokerHarness,
+    fetch,
+    fetched,
+    produce,
+    produced,
+)
 
 
 def versions(key: int) -> range:
@@ -38,10 +46,10 @@ def versions(key: int) -> range:
     return range(served.low, served.high + 1)
 
 
-def alone(**configs: str) -> Stage:
-    stage = Stage(1)
-    stage.create([1], **configs)
-    return stage
+def alone(**configs: str) -> BrokerHarness:
+    harness = BrokerHarness(1)
+    harness.create([1], **configs)
+    return harness
 
 
 def list_offsets(timestamp: int) -> ListOffsetsRequest:
@@ -51,36 +59,36 @@ def list_offsets(timestamp: int) -> ListOffsetsRequest:
 
 def test_older_clients_get_not_leader_instead_of_a_storage_error() -> None:
     """kafka-python 2.0 uses Fetch version 4, and waits forever after KAFKA_STORAGE_ERROR."""
-    stage = alone()
-    stage[1].log.mark_failed("the disk is gone")
-    stage[1].replica.offline = "the disk is gone"
+    harness = alone()
+    harness[1].log.mark_failed("the disk is gone")
+    harness[1].replica.offline = "the disk is gone"
     for version in versions(1):
         request = fetch(0)
         request.topics[0].topic_id = TOPIC_ID
-        stage[1].asks(request, version)
+        harness[1].send_request(request, version)
         old = version < 6
         expected = ErrorCode.NOT_LEADER_OR_FOLLOWER if old else ErrorCode.KAFKA_STORAGE_ERROR
-        assert fetched(stage[1].answer()).error_code == expected, version
+        assert fetched(harness[1].answer()).error_code == expected, version
     for version in versions(0)[3:]:
         request = produce(b"a")
         request.topic_data[0].topic_id = TOPIC_ID
-        stage[1].asks(request, version)
-        assert produced(stage[1].answer()).error_code == ErrorCode.KAFKA_STORAGE_ERROR
+        harness[1].send_request(request, version)
+        assert produced(harness[1].answer()).error_code == ErrorCode.KAFKA_STORAGE_ERROR
     for version in versions(2):
-        stage[1].asks(list_offsets(-1), version)
-        [part] = stage[1].answer().topics[0].partitions
+        harness[1].send_request(list_offsets(-1), version)
+        [part] = harness[1].answer().topics[0].partitions
         assert part.error_code == ErrorCode.KAFKA_STORAGE_ERROR
 
 
 def test_older_clients_get_leader_not_available_instead_of_offset_not_available(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    stage = alone()
-    leader = type(stage[1].replica.leader)
+    harness = alone()
+    leader = type(harness[1].replica.leader)
     monkeypatch.setattr(leader, "is_high_watermark_known", property(lambda self: False))
     for version in versions(2):
-        stage[1].asks(list_offsets(-1), version)
-        [part] = stage[1].answer().topics[0].partitions
+        harness[1].send_request(list_offsets(-1), version)
+        [part] = harness[1].answer().topics[0].partitions
         old = version < 5
         expected = ErrorCode.LEADER_NOT_AVAILABLE if old else ErrorCode.OFFSET_NOT_AVAILABLE
         assert part.error_code == expected, version
@@ -115,14 +123,14 @@ def test_the_end_of_an_epoch_is_the_same_as_in_kafka(
 ) -> None:
     """The log begins at 7 with epoch 3, and epoch 5 has no records yet. A consumer that read the
     last record of epoch 2 before it was deleted continues at 7."""
-    stage = alone()
-    epochs = stage[1].log.epochs
+    harness = alone()
+    epochs = harness[1].log.epochs
     epochs.epochs[:] = [3, 5]
     epochs.starts[:] = [7, 9]
-    stage[1].log.log_end_offset = 9
+    harness[1].log.log_end_offset = 9
     partition = OffsetForLeaderPartition(leader_epoch=epoch)
     topic = OffsetForLeaderTopic(topic=TP.topic, partitions=[partition])
     for version in versions(23):
-        stage[1].asks(OffsetForLeaderEpochRequest(topics=[topic]), version)
-        [part] = stage[1].answer().topics[0].partitions
+        harness[1].send_request(OffsetForLeaderEpochRequest(topics=[topic]), version)
+        [part] = harness[1].answer().topics[0].partitions
         assert (part.leader_epoch, part.end_offset) == expected_end

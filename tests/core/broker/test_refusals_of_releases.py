@@ -21,10 +21,16 @@ from kcluster.wire.messages.streams_group_heartbeat import (
     TaskOffset,
     Topology,
 )
-from tests.support.core.broker.groups_stage import Groups, commit, errors_of
-from tests.support.core.broker.stage import Stage, produce, produced
-from tests.support.core.broker.transactions_stage import Transactions, add, end, errors, initialize
-from tests.support.core.controller.playbook import Playbook
+from tests.support.core.broker.groups_harness import Groups, commit, errors_of
+from tests.support.core.broker.harness import BrokerHarness, produce, produced
+from tests.support.core.broker.transactions_harness import (
+    Transactions,
+    add,
+    end,
+    errors,
+    initialize,
+)
+from tests.support.core.controller.harness import ControllerHarness
 from tests.support.core.controller.topic_requests import forward
 from tests.support.core.coordinators.groups.streams import beat
 
@@ -46,20 +52,20 @@ NOT_REMOVED = (
 )
 
 
-def written(stage, acks=-1):
-    stage[1].asks(produce(b"a", acks=acks), 9)
-    stage.deliver()
-    return produced(stage[1].answer()).error_code
+def written(harness, acks=-1):
+    harness[1].send_request(produce(b"a", acks=acks), 9)
+    harness.deliver()
+    return produced(harness[1].answer()).error_code
 
 
 @pytest.mark.parametrize(("release", "error"), [("3.6", TOO_FEW), ("3.7", 0), ("", 0)])
 def test_acks_all_needs_more_replicas_than_a_partition_has_only_in_kafka_3_6(release, error):
-    stage = Stage(like_kafka=release)
-    stage.create([1])
-    assert [written(stage), written(stage)] == [0, 0]  # From now on, the fast path serves it.
-    stage.dictate(r.ConfigChanged(TOPIC_RESOURCE, "orders", MIN_ISR, "2"))
-    assert [written(stage), written(stage, acks=1)] == [error, 0]
-    assert stage[1].log.high_watermark == (3 if error else 4)
+    harness = BrokerHarness(like_kafka=release)
+    harness.create([1])
+    assert [written(harness), written(harness)] == [0, 0]  # From now on, the fast path serves it.
+    harness.commit_metadata(r.ConfigChanged(TOPIC_RESOURCE, "orders", MIN_ISR, "2"))
+    assert [written(harness), written(harness, acks=1)] == [error, 0]
+    assert harness[1].log.high_watermark == (3 if error else 4)
 
 
 @pytest.mark.parametrize(
@@ -73,8 +79,8 @@ def test_offsets_need_as_many_replicas_as_records(release, errors):
 @pytest.mark.parametrize(("release", "markers"), [("3.6", 0), ("3.7", 1)])
 def test_markers_need_as_many_replicas_as_records(release, markers):
     transactions = Transactions(like_kafka=release)
-    stage = transactions.stage
-    stage.dictate(
+    harness = transactions.harness
+    harness.commit_metadata(
         r.ConfigChanged(TOPIC_RESOURCE, TRANSACTIONS_TOPIC, MIN_ISR, "2"),
         r.ConfigChanged(TOPIC_RESOURCE, "orders", MIN_ISR, "2"),
     )
@@ -83,9 +89,9 @@ def test_markers_need_as_many_replicas_as_records(release, markers):
     producer = ProducerIdAndEpoch(initialized.producer_id, initialized.producer_epoch)
     assert errors(transactions.ask(add(producer, 0), 3)) == [0]
     assert transactions.ask(end(producer), 3).error_code == 0
-    assert stage[1].log.log_end_offset == markers
-    stage.dictate(r.ConfigChanged(TOPIC_RESOURCE, "orders", MIN_ISR, "1"))
-    stage.wait(5_000)
+    assert harness[1].log.log_end_offset == markers
+    harness.commit_metadata(r.ConfigChanged(TOPIC_RESOURCE, "orders", MIN_ISR, "1"))
+    harness.wait(5_000)
     assert transactions.state() == "COMPLETE_COMMIT"
 
 
@@ -157,17 +163,17 @@ def test_a_streams_member_may_commit_with_an_earlier_epoch_in_4_2():
     assert errors_of(groups.ask(request, 9)) == set()
 
 
-def controller(release, **settings):
-    playbook = Playbook(like_kafka=release, **settings)
-    playbook.join(1, 2, 3)
-    return playbook
+def start_controller(release, **settings):
+    controller = ControllerHarness(like_kafka=release, **settings)
+    controller.join(1, 2, 3)
+    return controller
 
 
-def altered(playbook, broker, value):
+def altered(controller, broker, value):
     """Set min.insync.replicas for a broker, or for all (""). None removes it."""
     config = alter.AlterableConfig(MIN_ISR, SET if value else DELETE, value)
     resource = alter.AlterConfigsResource(BROKER_RESOURCE, broker, [config])
-    [result] = forward(playbook, alter.IncrementalAlterConfigsRequest([resource]), 1).responses
+    [result] = forward(controller, alter.IncrementalAlterConfigsRequest([resource]), 1).responses
     return result.error_code, result.error_message
 
 
@@ -177,26 +183,26 @@ def altered(playbook, broker, value):
     [("3.6", ACCEPTED), ("4.0", ACCEPTED), ("4.1", NOT_ALTERED), ("4.4", NOT_ALTERED)],
 )
 def test_a_single_broker_may_have_its_own_min_isr_before_4_1(release, value, expected):
-    assert altered(controller(release), "1", value) == expected
+    assert altered(start_controller(release), "1", value) == expected
 
 
 def test_a_leader_uses_its_own_min_isr():
-    stage = Stage(2, like_kafka="4.0")
-    stage.create([1, 2], isr=[1])
-    stage.dictate(r.ConfigChanged(BROKER_RESOURCE, "2", MIN_ISR, "2"))
-    assert written(stage, acks=1) == 0
-    stage.dictate(r.ConfigChanged(BROKER_RESOURCE, "1", MIN_ISR, "2"))
-    assert written(stage) == TOO_FEW
+    harness = BrokerHarness(2, like_kafka="4.0")
+    harness.create([1, 2], isr=[1])
+    harness.commit_metadata(r.ConfigChanged(BROKER_RESOURCE, "2", MIN_ISR, "2"))
+    assert written(harness, acks=1) == 0
+    harness.commit_metadata(r.ConfigChanged(BROKER_RESOURCE, "1", MIN_ISR, "2"))
+    assert written(harness) == TOO_FEW
 
 
 def test_no_replica_stays_eligible_while_a_leader_with_a_lower_min_isr_commits_alone():
-    playbook = controller("4.0", min_insync_replicas="2")
-    playbook.make_topic("t", [1, 2])
-    playbook.make_topic("own", [1, 2], configs={MIN_ISR: "2"})
-    playbook.die(2)
-    assert (playbook.partition("t").elr, playbook.partition("own").elr) == ([2], [2])
-    assert altered(playbook, "1", "1") == ACCEPTED
-    assert (playbook.partition("t").elr, playbook.partition("own").elr) == ([], [2])
+    controller = start_controller("4.0", min_insync_replicas="2")
+    controller.make_topic("t", [1, 2])
+    controller.make_topic("own", [1, 2], configs={MIN_ISR: "2"})
+    controller.die(2)
+    assert (controller.partition("t").elr, controller.partition("own").elr) == ([2], [2])
+    assert altered(controller, "1", "1") == ACCEPTED
+    assert (controller.partition("t").elr, controller.partition("own").elr) == ([], [2])
 
 
 @pytest.mark.parametrize(
@@ -204,15 +210,15 @@ def test_no_replica_stays_eligible_while_a_leader_with_a_lower_min_isr_commits_a
     [("4.0", ACCEPTED), ("4.1", NOT_REMOVED), ("4.4", NOT_REMOVED), ("", ACCEPTED)],
 )
 def test_the_min_isr_of_the_cluster_cannot_be_removed_from_4_1_on(release, expected):
-    playbook = controller(release)
+    controller = start_controller(release)
 
     def replaced(name):
         """AlterConfigs removes the settings that it does not name."""
         configs = [legacy.AlterableConfig(name, "2")]
         resource = legacy.AlterConfigsResource(BROKER_RESOURCE, "", configs)
-        [result] = forward(playbook, legacy.AlterConfigsRequest([resource]), 2).responses
+        [result] = forward(controller, legacy.AlterConfigsRequest([resource]), 2).responses
         return result.error_code, result.error_message
 
-    assert (altered(playbook, "", None), replaced("num.io.threads")) == (expected, expected)
-    assert (altered(playbook, "", "3"), replaced(MIN_ISR)) == (ACCEPTED, ACCEPTED)
-    assert altered(playbook, "", None) == expected
+    assert (altered(controller, "", None), replaced("num.io.threads")) == (expected, expected)
+    assert (altered(controller, "", "3"), replaced(MIN_ISR)) == (ACCEPTED, ACCEPTED)
+    assert altered(controller, "", None) == expected

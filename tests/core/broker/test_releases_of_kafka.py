@@ -24,23 +24,23 @@ from kcluster.wire.messages.describe_configs import DescribeConfigsRequest, Desc
 from kcluster.wire.messages.metadata import MetadataRequest
 from kcluster.wire.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 from kcluster.wire.offered_apis import offered_apis
-from tests.support.core.broker.stage import Stage
-from tests.support.core.controller.playbook import Playbook
+from tests.support.core.broker.harness import BrokerHarness
+from tests.support.core.controller.harness import ControllerHarness
 from tests.support.core.controller.topic_requests import forward
 
 HELLO = ApiVersionsRequest(client_software_name="a", client_software_version="1")
 SINCE_4_2 = {"group": 1, "streams": 1, "transaction": 2}
 
 
-def respond(stage, request, version):
-    stage[1].asks(request, version)
-    return stage[1].answer()
+def respond(harness, request, version):
+    harness[1].send_request(request, version)
+    return harness[1].answer()
 
 
-def described(stage, kind, name):
+def described(harness, kind, name):
     resource = DescribeConfigsResource(resource_type=kind, resource_name=name)
     request = DescribeConfigsRequest(resources=[resource])
-    [result] = respond(stage, request, 4).results
+    [result] = respond(harness, request, 4).results
     return result.error_code or {config.name: config.value for config in result.configs}
 
 
@@ -74,7 +74,7 @@ def test_the_newest_release_offers_all_that_kcluster_has():
 )
 def test_api_versions_lists_what_the_release_has(release, highest, features):
     """`highest` is for Produce, Fetch, ConsumerGroupHeartbeat and ShareFetch."""
-    response = respond(Stage(like_kafka=release), HELLO, 3)
+    response = respond(BrokerHarness(like_kafka=release), HELLO, 3)
     listed = {api.api_key: api.max_version for api in response.api_keys}
     assert tuple(listed.get(key) for key in (0, 1, 68, 78)) == highest
     assert features == {
@@ -84,9 +84,9 @@ def test_api_versions_lists_what_the_release_has(release, highest, features):
 
 
 def test_a_later_version_of_api_versions_gets_the_range_in_version_0():
-    stage = Stage(like_kafka="3.6")
-    stage[1].asks(HELLO, 4)
-    [reply] = stage[1].replies
+    harness = BrokerHarness(like_kafka="3.6")
+    harness[1].send_request(HELLO, 4)
+    [reply] = harness[1].replies
     response = decode(ApiVersionsResponse, bytes(reply.parts[0])[8:], 0)
     assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
     assert [(api.api_key, api.max_version) for api in response.api_keys] == [(18, 3)]
@@ -97,25 +97,25 @@ def test_a_later_version_of_api_versions_gets_the_range_in_version_0():
     [(MetadataRequest(topics=[]), 13), (ConsumerGroupHeartbeatRequest(group_id="g"), 0)],
 )
 def test_a_request_that_the_release_lacks_closes_the_connection(request_, version):
-    stage = Stage(like_kafka="3.6")
-    stage[1].asks(request_, version)
-    assert (stage[1].closed, stage[1].answers()) == ([1], [])
+    harness = BrokerHarness(like_kafka="3.6")
+    harness[1].send_request(request_, version)
+    assert (harness[1].closed, harness[1].answers()) == ([1], [])
 
 
 def test_kafka_3_9_advertises_the_consumer_protocol_and_refuses_it():
-    stage = Stage(like_kafka="3.9")
-    response = respond(stage, ConsumerGroupHeartbeatRequest(group_id="g"), 0)
+    harness = BrokerHarness(like_kafka="3.9")
+    response = respond(harness, ConsumerGroupHeartbeatRequest(group_id="g"), 0)
     assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
-    [group] = respond(stage, ConsumerGroupDescribeRequest(group_ids=["g"]), 0).groups
+    [group] = respond(harness, ConsumerGroupDescribeRequest(group_ids=["g"]), 0).groups
     assert group.error_code == ErrorCode.UNSUPPORTED_VERSION
 
 
 def test_share_groups_of_kafka_4_1_are_off_until_their_feature_is_raised():
-    stage = Stage(like_kafka="4.1")
+    harness = BrokerHarness(like_kafka="4.1")
     request = ShareGroupHeartbeatRequest(group_id="g", member_id="m", subscribed_topic_names=["t"])
-    assert respond(stage, request, 1).error_code == ErrorCode.UNSUPPORTED_VERSION
-    stage.dictate(r.FeatureChanged("share.version", 1))
-    assert respond(stage, request, 1).error_code == ErrorCode.NOT_COORDINATOR
+    assert respond(harness, request, 1).error_code == ErrorCode.UNSUPPORTED_VERSION
+    harness.commit_metadata(r.FeatureChanged("share.version", 1))
+    assert respond(harness, request, 1).error_code == ErrorCode.NOT_COORDINATOR
 
 
 @pytest.mark.parametrize(
@@ -137,27 +137,27 @@ def test_share_groups_of_kafka_4_1_are_off_until_their_feature_is_raised():
     ],
 )
 def test_a_setting_is_accepted_where_the_release_accepts_it(release, kind, name, value, error):
-    playbook = Playbook(like_kafka=release)
-    playbook.join(1)
-    playbook.make_topic("t", [1])
+    controller = ControllerHarness(like_kafka=release)
+    controller.join(1)
+    controller.make_topic("t", [1])
     config = alter.AlterableConfig(name=name, config_operation=0, value=value)
     resource = alter.AlterConfigsResource(resource_type=kind, resource_name="t", configs=[config])
     request = alter.IncrementalAlterConfigsRequest(resources=[resource])
-    assert forward(playbook, request, 1).responses[0].error_code == error
+    assert forward(controller, request, 1).responses[0].error_code == error
 
 
 def test_describe_configs_has_the_settings_and_defaults_of_the_release():
-    stage = Stage(like_kafka="3.6", offsets_topic_num_partitions="7")
-    stage.create([1])
-    [topic] = stage[1].core.image.topics
-    of_topic = described(stage, TOPIC_RESOURCE, topic)
+    harness = BrokerHarness(like_kafka="3.6", offsets_topic_num_partitions="7")
+    harness.create([1])
+    [topic] = harness[1].core.image.topics
+    of_topic = described(harness, TOPIC_RESOURCE, topic)
     assert of_topic["message.timestamp.after.max.ms"] == str(2**63 - 1)
     assert of_topic["message.format.version"] == "3.0-IV1"
     assert "compression.gzip.level" not in of_topic
-    of_broker = described(stage, BROKER_RESOURCE, "1")
+    of_broker = described(harness, BROKER_RESOURCE, "1")
     assert of_broker["broker.session.timeout.ms"] == "9000"
     assert of_broker["offsets.topic.num.partitions"] == "7"
-    assert described(stage, GROUP_RESOURCE, "g") == ErrorCode.INVALID_REQUEST
+    assert described(harness, GROUP_RESOURCE, "g") == ErrorCode.INVALID_REQUEST
 
 
 def test_logs_have_the_bounds_of_timestamps_of_the_release():

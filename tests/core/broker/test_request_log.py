@@ -22,7 +22,7 @@ from kcluster.wire.bus.monitoring import (
 from kcluster.wire.codec.fields import fields_of, valid_versions
 from kcluster.wire.messages.heartbeat import HeartbeatRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
-from tests.support.core.broker.stage import Member, Stage, fetch, produce
+from tests.support.core.broker.harness import BrokerHarness, Member, fetch, produce
 from tests.support.wire.samples import sample
 
 READER = -10
@@ -35,30 +35,32 @@ class Reader:
         assert self.read() == []
 
     def read(self) -> list[tuple]:
-        self.broker.hears(READER, ReadRequestLog(1, self.last.since_ms, self.last.line_count))
-        [self.last] = self.broker.heard(RequestLines)
+        self.broker.receive(READER, ReadRequestLog(1, self.last.since_ms, self.last.line_count))
+        [self.last] = self.broker.take_messages(RequestLines)
         return [(line.api, line.names, line.errors, line.outcome) for line in self.last.lines]
 
 
 @pytest.fixture
-def stage() -> Stage:
-    stage = Stage(2)
-    stage.create([1, 2])
-    stage.deliver()
-    return stage
+def harness() -> BrokerHarness:
+    harness = BrokerHarness(2)
+    harness.create([1, 2])
+    harness.deliver()
+    return harness
 
 
 ORDERS = {"topic": ["orders"]}
 
 
-def test_a_request_gets_a_line_with_its_errors_when_its_response_is_sent(stage: Stage) -> None:
-    leader = Reader(stage[1])
-    follower = Reader(stage[2])
-    stage[1].asks(produce(b"a"), 9)
-    stage[2].asks(produce(b"a"), 9)
+def test_a_request_gets_a_line_with_its_errors_when_its_response_is_sent(
+    harness: BrokerHarness,
+) -> None:
+    leader = Reader(harness[1])
+    follower = Reader(harness[2])
+    harness[1].send_request(produce(b"a"), 9)
+    harness[2].send_request(produce(b"a"), 9)
     assert leader.read() == []
-    stage.wait(40, deliver=False)
-    stage.deliver()
+    harness.wait(40, deliver=False)
+    harness.deliver()
     assert leader.read() == [("Produce", ORDERS, [], "")]
     [line] = leader.last.lines
     assert (line.client_id, line.version, line.duration_ms) == ("test", 9, 40)
@@ -66,49 +68,49 @@ def test_a_request_gets_a_line_with_its_errors_when_its_response_is_sent(stage: 
     assert leader.read() == []
 
 
-def test_topics_with_errors_come_first(stage: Stage) -> None:
-    reader = Reader(stage[1])
+def test_topics_with_errors_come_first(harness: BrokerHarness) -> None:
+    reader = Reader(harness[1])
     topics = [MetadataRequestTopic(name=name) for name in ("orders", "missing")]
-    stage[1].asks(MetadataRequest(topics=topics, allow_auto_topic_creation=False), 9)
-    stage.wait(1_000)
+    harness[1].send_request(MetadataRequest(topics=topics, allow_auto_topic_creation=False), 9)
+    harness.wait(1_000)
     [(_, names, errors, _)] = reader.read()
     assert (names, errors) == ({"topic": ["missing", "orders"]}, ["UNKNOWN_TOPIC_OR_PARTITION"])
 
 
-def test_a_waiting_request_and_a_closed_connection_get_lines(stage: Stage) -> None:
-    reader = Reader(stage[1])
-    stage[1].asks(produce(b"a"), 9)
-    stage.wait(WAITING_MS, deliver=False)
+def test_a_waiting_request_and_a_closed_connection_get_lines(harness: BrokerHarness) -> None:
+    reader = Reader(harness[1])
+    harness[1].send_request(produce(b"a"), 9)
+    harness.wait(WAITING_MS, deliver=False)
     assert reader.read() == [("Produce", ORDERS, [], "waiting")]
     assert reader.read() == []
-    stage[1].hangs_up()
+    harness[1].disconnect()
     assert reader.read() == [("Produce", ORDERS, [], "closed")]
     header = struct.pack(">hhih", 0, 2, 7, -1)  # Produce v2, which Kafka 4 has removed
-    stage[1].run(Request(2, memoryview(bytearray(header))))
+    harness[1].run(Request(2, memoryview(bytearray(header))))
     assert reader.read() == [("Produce", {}, ["UNSUPPORTED_VERSION"], "closed")]
 
 
-def test_only_a_fetch_with_records_or_an_error_gets_a_line(stage: Stage) -> None:
-    reader = Reader(stage[1])
-    stage[1].asks(fetch(0, max_wait_ms=WAITING_MS + 1_000), 15)
-    stage.wait(WAITING_MS)
+def test_only_a_fetch_with_records_or_an_error_gets_a_line(harness: BrokerHarness) -> None:
+    reader = Reader(harness[1])
+    harness[1].send_request(fetch(0, max_wait_ms=WAITING_MS + 1_000), 15)
+    harness.wait(WAITING_MS)
     assert reader.read() == []
-    stage.wait(1_000)
-    assert len(stage[1].answers()) == 1
-    stage[1].asks(fetch(0), 15, connection=3)
-    stage[1].hangs_up(3)
+    harness.wait(1_000)
+    assert len(harness[1].answers()) == 1
+    harness[1].send_request(fetch(0), 15, connection=3)
+    harness[1].disconnect(3)
     assert reader.read() == []
-    stage[1].asks(produce(b"a"), 9, connection=2)
-    stage.deliver()
-    stage[1].asks(fetch(0), 15)
-    stage[1].asks(fetch(7), 15)
+    harness[1].send_request(produce(b"a"), 9, connection=2)
+    harness.deliver()
+    harness[1].send_request(fetch(0), 15)
+    harness[1].send_request(fetch(7), 15)
     assert reader.read()[1:] == [
         ("Fetch", ORDERS, [], ""),
         ("Fetch", ORDERS, ["OFFSET_OUT_OF_RANGE"], ""),
     ]
 
 
-def test_the_fast_path_is_off_until_nobody_reads(stage: Stage, monkeypatch) -> None:
+def test_the_fast_path_is_off_until_nobody_reads(harness: BrokerHarness, monkeypatch) -> None:
     served = []
     try_serve = repeated_produce.try_serve
     monkeypatch.setattr(
@@ -117,23 +119,23 @@ def test_the_fast_path_is_off_until_nobody_reads(stage: Stage, monkeypatch) -> N
 
     def takes_fast_path() -> bool:
         served.clear()
-        stage[1].asks(produce(b"a"), 9)
-        stage.deliver()
+        harness[1].send_request(produce(b"a"), 9)
+        harness.deliver()
         return bool(served)
 
     assert [takes_fast_path(), takes_fast_path()] == [False, True]
-    reader = Reader(stage[1])
+    reader = Reader(harness[1])
     assert not takes_fast_path()
     assert len(reader.read()) == 1
-    stage.wait(LEASE_MS + 1)
+    harness.wait(LEASE_MS + 1)
     assert takes_fast_path()
-    assert stage[1].core.context.connections.request_log is None
+    assert harness[1].core.context.connections.request_log is None
 
 
-def test_a_slow_reader_misses_lines_and_can_count_them(stage: Stage) -> None:
-    reader = Reader(stage[1])
+def test_a_slow_reader_misses_lines_and_can_count_them(harness: BrokerHarness) -> None:
+    reader = Reader(harness[1])
     for _ in range(LINES_MAX + 5):
-        stage[1].asks(HeartbeatRequest(group_id="g" * 1000), 4)
+        harness[1].send_request(HeartbeatRequest(group_id="g" * 1000), 4)
     lines = reader.read()
     assert (len(lines), reader.last.line_count) == (LINES_MAX, LINES_MAX + 5)
     assert lines[0][1] == {"group": ["g" * 250]}
@@ -152,9 +154,9 @@ def paths(kind: type, parent: str = "") -> set[str]:
 
 @pytest.mark.parametrize("api", APIS.values(), ids=lambda api: api.name)
 def test_a_line_has_the_topics_and_groups_of_any_request_and_no_other_field(
-    stage: Stage, api
+    harness: BrokerHarness, api
 ) -> None:
-    log = request_log.RequestLog(stage[1].core.state, 0)
+    log = request_log.RequestLog(harness[1].core.state, 0)
     for seed in range(5):
         log._names_in(
             sample(api.request_class, valid_versions(api.request_class).high, Random(seed))
@@ -168,12 +170,14 @@ def test_a_line_has_the_topics_and_groups_of_any_request_and_no_other_field(
             assert label == field.removesuffix("_id").replace("name", "topic"), path
 
 
-def test_the_leader_says_what_it_has_sent_to_a_follower_and_heard_from_it(stage: Stage) -> None:
-    stage[1].asks(produce(b"a"), 9)
-    stage.deliver()
-    stage[1].asks(produce(b"b", b"c"), 9)
-    stage.wait(70, deliver=False)
+def test_the_leader_says_what_it_has_sent_to_a_follower_and_heard_from_it(
+    harness: BrokerHarness,
+) -> None:
+    harness[1].send_request(produce(b"a"), 9)
+    harness.deliver()
+    harness[1].send_request(produce(b"b", b"c"), 9)
+    harness.wait(70, deliver=False)
     for broker, expected in {1: [FollowerState(2, 3, 1, 70)], 2: []}.items():
-        stage[broker].hears(READER, DescribeReplicas(1, ("orders", 0)))
-        [response] = stage[broker].heard(Replicas)
+        harness[broker].receive(READER, DescribeReplicas(1, ("orders", 0)))
+        [response] = harness[broker].take_messages(Replicas)
         assert response.followers == expected

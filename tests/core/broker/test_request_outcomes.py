@@ -42,18 +42,18 @@ from kcluster.wire.messages.describe_configs import DescribeConfigsRequest, Desc
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 from kcluster.wire.messages.produce import TopicProduceData
 from kcluster.wire.security import Security
-from tests.support.core.broker.groups_stage import Groups, commit, join
-from tests.support.core.broker.request_faults import set_faults
-from tests.support.core.broker.stage import (
+from tests.support.core.broker.groups_harness import Groups, commit, join
+from tests.support.core.broker.harness import (
     TOPIC_ID,
+    BrokerHarness,
     Member,
-    Stage,
     fetch,
     fetched,
     produce,
     produced,
 )
-from tests.support.core.broker.transactions_stage import Transactions, initialize
+from tests.support.core.broker.request_faults import set_faults
+from tests.support.core.broker.transactions_harness import Transactions, initialize
 from tests.support.wire.error_examples import errors, example
 
 TOO_LARGE = bytes(2000)
@@ -61,9 +61,9 @@ TOO_LARGE = bytes(2000)
 
 
 def start_broker(**options: Any) -> Member:
-    stage = Stage(1, **options)
-    stage.create([1], max_message_bytes="1000")
-    return stage[1]
+    harness = BrokerHarness(1, **options)
+    harness.create([1], max_message_bytes="1000")
+    return harness[1]
 
 
 @pytest.fixture
@@ -72,8 +72,8 @@ def broker() -> Member:
 
 
 def outcomes(broker: Member) -> ClientRequests:
-    broker.hears(-3, monitoring.DescribeRequests(5))
-    [response] = broker.heard(monitoring.Requests)
+    broker.receive(-3, monitoring.DescribeRequests(5))
+    [response] = broker.take_messages(monitoring.Requests)
     assert response.request == 5
     requests: ClientRequests = response.requests
     return requests
@@ -90,7 +90,7 @@ def raw_frame(key: int, version: int, body: bytes = b"", client_id: str = "old")
 def send(broker: Member, frame: bytes) -> None:
     """Send the frame on a connection that ends afterwards."""
     broker.run(Request(9, memoryview(bytearray(frame))))
-    broker.hangs_up(9)
+    broker.disconnect(9)
 
 
 def test_a_topic_that_does_not_exist_is_remembered_but_is_no_refusal(broker: Member) -> None:
@@ -177,8 +177,8 @@ def test_the_encoder_notices_the_errors_in_any_response(api: Api) -> None:
 def test_a_refused_batch_names_its_topic(broker: Member, acks: int, version: int) -> None:
     request = produce(TOO_LARGE, acks=acks)
     request.topic_data[0].topic_id = TopicId(TOPIC_ID)
-    broker.asks(request, version)
-    broker.hangs_up()
+    broker.send_request(request, version)
+    broker.disconnect()
     refused = RefusedRequest(
         client_id="test",
         api="Produce",
@@ -195,8 +195,8 @@ def test_a_refused_transaction_timeout_is_one_event_with_the_cause() -> None:
     transactions = Transactions()
     for _ in range(2):
         transactions.ask(replace(initialize(), transaction_timeout_ms=3_600_000), 4)
-    [event] = transactions.stage[1].traced(RequestRefused)
-    [refused] = outcomes(transactions.stage[1]).refused
+    [event] = transactions.harness[1].traced(RequestRefused)
+    [refused] = outcomes(transactions.harness[1]).refused
     assert event.cause == refused.cause
     assert event.cause == (
         "transaction.timeout.ms is 3600000, more than the brokers' transaction.max.timeout.ms"
@@ -214,15 +214,15 @@ def test_a_refused_transaction_timeout_is_one_event_with_the_cause() -> None:
 def test_a_refused_session_timeout_names_the_limit(session_ms: int, cause: str) -> None:
     groups = Groups()
     groups.ask(replace(join(), session_timeout_ms=session_ms), 5)
-    [event] = groups.stage[1].traced(RequestRefused)
+    [event] = groups.harness[1].traced(RequestRefused)
     assert event.cause.startswith(f"session.timeout.ms {cause}")
 
 
 def test_a_refusal_is_noticed_on_a_connection_that_uses_the_fast_path(broker: Member) -> None:
     for _ in range(3):
-        broker.asks(produce(b"value"), 9)
+        broker.send_request(produce(b"value"), 9)
     assert broker.core.context.connections.by_number[1].produce_templates
-    broker.asks(produce(TOO_LARGE), 9)
+    broker.send_request(produce(TOO_LARGE), 9)
     assert descriptions(broker) == ["Produce to orders, with MESSAGE_TOO_LARGE"]
 
 
@@ -231,7 +231,7 @@ def test_an_error_of_the_whole_request_has_no_topic() -> None:
     request = initialize()
     request.transaction_timeout_ms = 2**31 - 1
     transactions.ask(request, 5)
-    [refused] = outcomes(transactions.stage[1]).refused
+    [refused] = outcomes(transactions.harness[1]).refused
     assert refused.description == "InitProducerId, with INVALID_TRANSACTION_TIMEOUT"
     assert refused.topic == ""
 
@@ -244,7 +244,7 @@ def test_refusals_of_the_group_coordinator_count_unless_a_rebalance_explains_the
     groups.ask(request, 9)
     assert groups.ask(join(), 5).error_code == ErrorCode.MEMBER_ID_REQUIRED
     assert groups.ask(join("gone"), 5).error_code == ErrorCode.UNKNOWN_MEMBER_ID
-    assert descriptions(groups.stage[1]) == [
+    assert descriptions(groups.harness[1]) == [
         "JoinGroup, with INVALID_SESSION_TIMEOUT",
         "OffsetCommit for orders, with OFFSET_METADATA_TOO_LARGE",
     ]
@@ -256,11 +256,13 @@ def test_refusals_of_the_controller_count_for_each_topic(broker: Member) -> None
         "orders": ErrorCode.TOPIC_ALREADY_EXISTS,
         "wide": ErrorCode.INVALID_REPLICATION_FACTOR,
     }
-    broker.asks(CreateTopicsRequest(topics=[CreatableTopic(name=name) for name in codes]), 7)
-    [forward] = broker.heard(bus.Forward)
+    broker.send_request(
+        CreateTopicsRequest(topics=[CreatableTopic(name=name) for name in codes]), 7
+    )
+    [forward] = broker.take_messages(bus.Forward)
     results = [CreatableTopicResult(name=name, error_code=code) for name, code in codes.items()]
     body = encode(CreateTopicsResponse(topics=results), 7)
-    broker.hears(COORDINATOR, bus.Forwarded(forward.correlation), body)
+    broker.receive(COORDINATOR, bus.Forwarded(forward.correlation), body)
     assert descriptions(broker) == ["CreateTopics for wide, with INVALID_REPLICATION_FACTOR"]
 
 
@@ -270,7 +272,7 @@ def test_a_resource_is_named_only_if_it_is_a_topic() -> None:
         DescribeConfigsResource(resource_type=2, resource_name="orders"),
         DescribeConfigsResource(resource_type=4, resource_name="1"),
     ]
-    broker.asks(DescribeConfigsRequest(resources=resources), 4)
+    broker.send_request(DescribeConfigsRequest(resources=resources), 4)
     assert descriptions(broker) == [
         "DescribeConfigs for orders, with TOPIC_AUTHORIZATION_FAILED",
         "DescribeConfigs, with CLUSTER_AUTHORIZATION_FAILED",
@@ -291,20 +293,20 @@ def test_what_acls_deny_is_refused(acks: int, names: list[str]) -> None:
         operation=Operation.ALL,
         permission=Permission.ALLOW,
     )
-    broker.stage.dictate(r.AclCreated(acl))
+    broker.harness.commit_metadata(r.AclCreated(acl))
     request = produce(b"value", acks=acks)
     partitions = request.topic_data[0].partition_data
     request.topic_data = [TopicProduceData(name=name, partition_data=partitions) for name in names]
-    broker.asks(request, 9)
+    broker.send_request(request, 9)
     assert descriptions(broker) == ["Produce to secret, with TOPIC_AUTHORIZATION_FAILED"]
 
 
 def test_errors_that_may_go_away_are_not_counted(broker: Member) -> None:
-    broker.asks(fetch(99), 12)
+    broker.send_request(fetch(99), 12)
     assert fetched(broker.answer()).error_code == ErrorCode.OFFSET_OUT_OF_RANGE
     request = produce(b"value")
     request.topic_data[0].name = "missing"
-    broker.asks(request, 9)
+    broker.send_request(request, 9)
     assert produced(broker.answer()).error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     assert descriptions(broker) == []
 
@@ -313,8 +315,8 @@ def test_successful_responses_are_not_searched(
     broker: Member, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delattr(connections.Call, "record_response")
-    broker.asks(produce(b"value"), 9)
-    broker.asks(fetch(0), 12, correlation=8)
+    broker.send_request(produce(b"value"), 9)
+    broker.send_request(fetch(0), 12, correlation=8)
     assert [set(errors(response)) for response in broker.answers()] == [{0}, {0}]
 
 
@@ -336,8 +338,8 @@ def test_successful_responses_are_not_searched(
 def test_an_injected_error_is_not_counted(broker: Member, options: dict[str, Any]) -> None:
     error = ErrorCode.TOPIC_AUTHORIZATION_FAILED
     set_faults(broker, RequestFault(error=error, **options))
-    broker.asks(produce(b"value") if options["api"] == PRODUCE else fetch(0), 12)
-    broker.stage.wait(50)
+    broker.send_request(produce(b"value") if options["api"] == PRODUCE else fetch(0), 12)
+    broker.harness.wait(50)
     assert error in errors(broker.answer())
     assert outcomes(broker) == ClientRequests(served=[("test", APIS[options["api"]].name)])
 
@@ -347,7 +349,7 @@ def test_a_real_refusal_beside_an_injected_error_is_counted(broker: Member) -> N
     request = produce(TOO_LARGE)
     partitions = request.topic_data[0].partition_data
     request.topic_data.append(TopicProduceData(name="other", partition_data=partitions))
-    broker.asks(request, 9)
+    broker.send_request(request, 9)
     assert errors(broker.answer()) == [ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.INVALID_RECORD]
     assert descriptions(broker) == ["Produce to orders, with MESSAGE_TOO_LARGE"]
 
@@ -355,8 +357,8 @@ def test_a_real_refusal_beside_an_injected_error_is_counted(broker: Member) -> N
 def test_clients_on_zeromq_are_not_counted(broker: Member) -> None:
     too_large = b"".join(request_frame(produce(TOO_LARGE), 9, 7, "command"))[4:]
     for frame in (too_large, raw_frame(8, 1)):
-        broker.hears(-10, bus.KafkaRequest(), frame)
-    assert len(broker.heard(bus.KafkaResponse)) == 2
+        broker.receive(-10, bus.KafkaRequest(), frame)
+    assert len(broker.take_messages(bus.KafkaResponse)) == 2
     assert outcomes(broker) == ClientRequests()
 
 
@@ -366,9 +368,9 @@ def test_clients_on_zeromq_are_not_counted(broker: Member) -> None:
 def test_served_apis_are_remembered_for_each_client_after_it_has_left(broker: Member) -> None:
     for client_id in ("a", None, "a"):
         send(broker, b"".join(request_frame(ApiVersionsRequest(), 0, 7, client_id))[4:])
-    broker.asks(produce(b"value"), 9)
-    broker.asks(commit(), 9)
-    broker.hangs_up()
+    broker.send_request(produce(b"value"), 9)
+    broker.send_request(commit(), 9)
+    broker.disconnect()
     served = [
         ("a", "ApiVersions"),
         ("", "ApiVersions"),
@@ -379,7 +381,7 @@ def test_served_apis_are_remembered_for_each_client_after_it_has_left(broker: Me
 
 
 def test_a_topic_in_which_a_fetch_is_out_of_range_is_remembered(broker: Member) -> None:
-    broker.asks(fetch(5), 12)
+    broker.send_request(fetch(5), 12)
     assert outcomes(broker).out_of_range_topics == ["orders"]
     assert outcomes(broker).refused == []
 

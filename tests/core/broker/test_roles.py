@@ -5,7 +5,7 @@ from __future__ import annotations
 from kcluster.basics.process_ids import SUPERVISOR
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
-from tests.support.core.broker.stage import TOPIC_ID, Stage, produce, produced
+from tests.support.core.broker.harness import TOPIC_ID, BrokerHarness, produce, produced
 
 
 def open_stream(*, leader_epoch: int) -> bus.Open:
@@ -22,58 +22,58 @@ def open_stream(*, leader_epoch: int) -> bus.Open:
     return bus.Open([entry])
 
 
-def refusals(stage: Stage) -> list[int]:
-    return [entry.error for refuse in stage.waiting(bus.Refuse) for entry in refuse.entries]
+def refusals(harness: BrokerHarness) -> list[int]:
+    return [entry.error for refuse in harness.waiting(bus.Refuse) for entry in refuse.entries]
 
 
 def test_a_follower_with_an_older_leader_epoch_is_refused() -> None:
-    stage = Stage(2)
-    stage.create([1, 2])
-    stage.change(leader=1)
-    stage[1].hears(2, open_stream(leader_epoch=0))
-    assert refusals(stage) == [ErrorCode.FENCED_LEADER_EPOCH]
+    harness = BrokerHarness(2)
+    harness.create([1, 2])
+    harness.change(leader=1)
+    harness[1].receive(2, open_stream(leader_epoch=0))
+    assert refusals(harness) == [ErrorCode.FENCED_LEADER_EPOCH]
 
 
 def test_a_follower_that_came_early_is_refused_when_its_epoch_has_passed() -> None:
-    stage = Stage(2)
-    stage.create([1, 2])
-    stage[1].hears(2, open_stream(leader_epoch=1))
-    assert refusals(stage) == []
-    stage.change(leader=1, leader_epoch=2)
-    assert refusals(stage) == [ErrorCode.FENCED_LEADER_EPOCH]
+    harness = BrokerHarness(2)
+    harness.create([1, 2])
+    harness[1].receive(2, open_stream(leader_epoch=1))
+    assert refusals(harness) == []
+    harness.change(leader=1, leader_epoch=2)
+    assert refusals(harness) == [ErrorCode.FENCED_LEADER_EPOCH]
 
 
 def test_a_follower_whose_successor_has_registered_opens_no_stream() -> None:
-    stage = Stage(2)
-    stage.create([1, 2])
-    stage.restart(2)
-    stage[1].hears(2, open_stream(leader_epoch=0), epoch=1)
-    assert stage.waiting(bus.Push) == []
+    harness = BrokerHarness(2)
+    harness.create([1, 2])
+    harness.restart(2)
+    harness[1].receive(2, open_stream(leader_epoch=0), epoch=1)
+    assert harness.waiting(bus.Push) == []
 
 
 def test_a_member_of_the_isr_whose_log_begins_later_than_the_leaders_is_served() -> None:
-    stage = Stage(2)
-    stage.create([1, 2])
+    harness = BrokerHarness(2)
+    harness.create([1, 2])
     for value in (b"a", b"b"):
-        stage[1].asks(produce(value, acks=1), 9)
-        stage.deliver()
-    stage.wait(50)
-    follower = stage[2]
+        harness[1].send_request(produce(value, acks=1), 9)
+        harness.deliver()
+    harness.wait(50)
+    follower = harness[2]
     follower.log.advance_log_start(follower.turn, 1)
     follower.run()
-    stage.change(leader=1)
-    stage[1].asks(produce(b"c", acks=1), 9)
-    stage.deliver()
+    harness.change(leader=1)
+    harness[1].send_request(produce(b"c", acks=1), 9)
+    harness.deliver()
     assert follower.records() == [b"b", b"c"]
 
 
 def test_a_write_stops_waiting_for_a_follower_outside_the_isr_that_keeps_up_no_longer() -> None:
-    stage = Stage(2, replica_lag_time_max_ms="1000")
-    stage.create([1, 2])
-    stage.deliver()
-    stage[1].hears(SUPERVISOR, bus.Freeze())  # The leader proposes no larger ISR.
-    stage.change(isr=[1])
-    stage[1].asks(produce(b"a"), 9)
-    assert stage[1].answers() == []
-    stage.wait(2000, deliver=False)
-    assert produced(stage[1].answer()).error_code == 0
+    harness = BrokerHarness(2, replica_lag_time_max_ms="1000")
+    harness.create([1, 2])
+    harness.deliver()
+    harness[1].receive(SUPERVISOR, bus.Freeze())  # The leader proposes no larger ISR.
+    harness.change(isr=[1])
+    harness[1].send_request(produce(b"a"), 9)
+    assert harness[1].answers() == []
+    harness.wait(2000, deliver=False)
+    assert produced(harness[1].answer()).error_code == 0

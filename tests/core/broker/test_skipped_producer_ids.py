@@ -8,13 +8,13 @@ from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core.broker.producer_ids import ASK_AGAIN_MS
 from kcluster.core.metadata.records import UncleanElection
 from kcluster.wire.bus import servers as bus
-from tests.support.core.broker.transactions_stage import STATE, Transactions, initialize
+from tests.support.core.broker.transactions_harness import STATE, Transactions, initialize
 
 
 def elect_uncleanly(transactions):
-    state = transactions.stage[1].core.state.image.partition(STATE)
+    state = transactions.harness[1].core.state.image.partition(STATE)
     election = UncleanElection(leader_epoch=1, next_producer_id=2000)
-    transactions.stage.dictate(
+    transactions.harness.commit_metadata(
         replace(state, leader_epoch=1, partition_epoch=1, last_unclean_election=election)
     )
     transactions.settle()
@@ -30,12 +30,12 @@ def test_the_rest_of_an_earlier_block_is_skipped():
 
 def test_an_earlier_block_that_arrives_late_is_skipped():
     transactions = Transactions()
-    broker = transactions.stage[1]
-    broker.asks(replace(initialize(), transactional_id=None), 5)
-    [first] = broker.heard(bus.AllocateProducerIds)
+    broker = transactions.harness[1]
+    broker.send_request(replace(initialize(), transactional_id=None), 5)
+    [first] = broker.take_messages(bus.AllocateProducerIds)
     elect_uncleanly(transactions)
-    broker.hears(COORDINATOR, bus.ProducerIdBlock(first.request, 1000, 10))
-    transactions.stage.wait(2 * ASK_AGAIN_MS)
-    second = broker.heard(bus.AllocateProducerIds)[0]
-    broker.hears(COORDINATOR, bus.ProducerIdBlock(second.request, 2000, 10))
+    broker.receive(COORDINATOR, bus.ProducerIdBlock(first.request, 1000, 10))
+    transactions.harness.wait(2 * ASK_AGAIN_MS)
+    second = broker.take_messages(bus.AllocateProducerIds)[0]
+    broker.receive(COORDINATOR, bus.ProducerIdBlock(second.request, 2000, 10))
     assert broker.answer().producer_id == 2000

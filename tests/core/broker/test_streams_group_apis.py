@@ -33,7 +33,7 @@ from kcluster.wire.messages.streams_group_topology_description_update import (
     StreamsGroupTopologyDescriptionUpdateRequest,
 )
 from kcluster.wire.security import Security
-from tests.support.core.broker.groups_stage import Groups, errors_of, versions
+from tests.support.core.broker.groups_harness import Groups, errors_of, versions
 from tests.support.core.coordinators.groups.streams import beat
 
 LOG_ID = bytes(range(32, 48))
@@ -53,15 +53,15 @@ def with_changelog(groups: Groups) -> Groups:
         )
         for index in range(2)
     )
-    groups.stage.dictate(r.TopicCreated("g-log", LOG_ID), *partitions)
+    groups.harness.commit_metadata(r.TopicCreated("g-log", LOG_ID), *partitions)
     return groups
 
 
 def beaten(groups: Groups, epoch: int = 0) -> tuple[Any, list[Any]]:
     """The response to a heartbeat, and the requests that the broker has sent to the controller."""
-    groups.stage.payloads.clear()
+    groups.harness.payloads.clear()
     groups.say(beat(epoch=epoch), 1)
-    return groups.stage[1].answer(), groups.stage[1].heard(bus.Forward)
+    return groups.harness[1].answer(), groups.harness[1].take_messages(bus.Forward)
 
 
 @pytest.mark.parametrize("version", versions(88))
@@ -93,9 +93,9 @@ def test_a_group_is_not_reported_as_missing_before_its_deletion_is_committed() -
     groups.ask(beat(epoch=-1), 1)
     groups.say(DeleteGroupsRequest(groups_names=["g"]), 2)
     groups.say(DESCRIBE, 1)
-    assert groups.stage[1].answers() == []
+    assert groups.harness[1].answers() == []
     groups.settle()
-    errors = set().union(*map(errors_of, groups.stage[1].answers()))
+    errors = set().union(*map(errors_of, groups.harness[1].answers()))
     assert errors == {ErrorCode.GROUP_ID_NOT_FOUND}
 
 
@@ -103,16 +103,16 @@ def test_internal_topics_are_created_and_a_failure_is_reported_and_tried_again()
     groups = Groups()
     response, [forward] = beaten(groups)
     assert response.heartbeat_interval_ms == SOON_MS
-    payload = next(payload[0] for payload in reversed(groups.stage.payloads) if payload)
+    payload = next(payload[0] for payload in reversed(groups.harness.payloads) if payload)
     [topic] = decode(CreateTopicsRequest, payload, forward.api_version).topics
     assert (topic.name, topic.num_partitions, topic.replication_factor) == ("g-log", 2, -1)
     failure = CreatableTopicResult("g-log", error_code=ErrorCode.INVALID_CONFIG, error_message="no")
     body = encode(CreateTopicsResponse(topics=[failure]), forward.api_version)
-    groups.stage[1].hears(COORDINATOR, bus.Forwarded(forward.correlation), bytes(body))
+    groups.harness[1].receive(COORDINATOR, bus.Forwarded(forward.correlation), bytes(body))
     response, forwards = beaten(groups, 2)
     assert response.status[0].status_detail.endswith("g-log; Creation failed: g-log (no).")
     assert (response.heartbeat_interval_ms, forwards) == (5_000, [])
-    groups.stage.wait(CREATION_MS)
+    groups.harness.wait(CREATION_MS)
     assert beaten(groups, 2)[1]
     response, _ = beaten(with_changelog(groups), 2)
     assert (response.status, response.active_tasks) == ([], [TaskIds("0", [0, 1])])
@@ -129,12 +129,12 @@ def test_wrong_partitions_and_a_refused_topology_are_reported_as_warnings() -> N
         leader_epoch=0,
         partition_epoch=0,
     )
-    groups.stage.dictate(r.TopicCreated("g-log", LOG_ID), partition_record)
+    groups.harness.commit_metadata(r.TopicCreated("g-log", LOG_ID), partition_record)
     beaten(groups)
     other = beat()
     other.topology = Topology(0, [Subtopology("0", ["orders"])])
     assert groups.ask(other, 1).error_code == ErrorCode.INVALID_REQUEST
-    assert [warning.text for warning in groups.stage[1].traced(Warned)] == [
+    assert [warning.text for warning in groups.harness[1].traced(Warned)] == [
         "streams group g is not ready: Existing topic g-log has different number of partitions:"
         " expected 2, found 1",
         "streams group g has refused a member: Topology updates are not supported yet.",
@@ -156,7 +156,7 @@ def test_a_member_needs_to_describe_all_topics_and_to_create_the_missing_ones() 
             operation=operation,
             permission=fields,
         )
-        groups.stage.dictate(r.AclCreated(acl))
+        groups.harness.commit_metadata(r.AclCreated(acl))
 
     rule(Resource.GROUP, "g", Operation.READ)
     rule(Resource.TOPIC, "orders", Operation.READ)
@@ -198,7 +198,7 @@ def test_members_get_the_settings_of_their_group() -> None:
     groups = with_changelog(Groups())
     overrides = {"heartbeat.interval.ms": "6000", "acceptable.recovery.lag": "9"}
     overrides |= {"task.offset.interval.ms": "20000", "rack.aware.assignment.tags": "zone"}
-    groups.stage.dictate(
+    groups.harness.commit_metadata(
         *(r.ConfigChanged(GROUP_RESOURCE, "g", f"streams.{k}", overrides[k]) for k in overrides)
     )
     response = groups.ask(beat(), 1)
@@ -212,15 +212,15 @@ def test_without_the_feature_or_a_plugin_the_apis_are_unsupported() -> None:
     unsupported = {ErrorCode.UNSUPPORTED_VERSION}
     update = StreamsGroupTopologyDescriptionUpdateRequest(group_id="g", member_id="a")
     assert errors_of(groups.ask(update, 0)) == unsupported
-    groups.stage.dictate(r.FeatureChanged(STREAMS_VERSION, 0))
+    groups.harness.commit_metadata(r.FeatureChanged(STREAMS_VERSION, 0))
     assert errors_of(groups.ask(beat(), 1)) == errors_of(groups.ask(DESCRIBE, 1)) == unsupported
 
 
 @pytest.mark.extended
 def test_other_groups_do_not_import_the_code_of_streams_groups() -> None:
     program = (
-        "import sys; from tests.support.core.broker import groups_stage, heartbeats;"
-        "assert groups_stage.Groups().ask(heartbeats.beat(), 1).assignment;"
+        "import sys; from tests.support.core.broker import groups_harness, heartbeats;"
+        "assert groups_harness.Groups().ask(heartbeats.beat(), 1).assignment;"
         "print([x for x in sys.modules if 'streams_group' in x or 'groups.streams' in x])"
     )
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "[]\n"

@@ -26,9 +26,9 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages.describe_transactions import DescribeTransactionsRequest
 from kcluster.wire.messages.list_transactions import ListTransactionsRequest
-from tests.support.core.broker.groups_stage import versions
-from tests.support.core.broker.stage import TOPIC_ID
-from tests.support.core.broker.transactions_stage import (
+from tests.support.core.broker.groups_harness import versions
+from tests.support.core.broker.harness import TOPIC_ID
+from tests.support.core.broker.transactions_harness import (
     ID,
     STATE,
     STATE_ID,
@@ -57,14 +57,14 @@ def test_a_transaction_ends_in_all_its_partitions(brokers: int, commits: bool) -
 def test_a_few_transactions_are_reported_one_by_one_and_many_only_counted() -> None:
     transactions = Transactions()
     producer = transactions.begin()
-    broker = transactions.stage[1]
+    broker = transactions.harness[1]
     for number in range(SHOWN + 5):
         transactions.ask(end(producer, commits=number != 1), 4)
         transactions.ask(add(producer, 1), 3)
     assert broker.traced(TransactionAborted) == [TransactionAborted(ID, 1)]
     committed = broker.traced(TransactionCommitted)
     assert committed == [TransactionCommitted(ID, 2)] + [TransactionCommitted(ID, 1)] * (SHOWN - 2)
-    transactions.stage.wait(2 * PERIOD_MS)
+    transactions.harness.wait(2 * PERIOD_MS)
     assert broker.traced(TransactionsEnded) == [TransactionsEnded(5, 0)]
 
 
@@ -105,10 +105,10 @@ def test_a_commit_whose_outcome_is_unknown_gives_the_producer_no_next_epoch() ->
     """TXN-8. The decision may be lost, and the epoch may then go to another producer."""
     transactions = Transactions(2)
     producer = transactions.begin()
-    transactions.stage[1].asks(end(producer), 5)
-    transactions.stage.wires.clear()
+    transactions.harness[1].send_request(end(producer), 5)
+    transactions.harness.wires.clear()
     transactions.coordinate(2)
-    response = transactions.stage[1].answer()
+    response = transactions.harness[1].answer()
     assert (response.error_code, response.producer_epoch) == (ErrorCode.NOT_COORDINATOR, -1)
 
 
@@ -179,17 +179,17 @@ def test_only_the_coordinator_answers() -> None:
 def test_the_next_coordinator_ends_what_was_decided() -> None:
     """TXN-2. The first coordinator is killed before any marker has left."""
     transactions = Transactions(3)
-    stage = transactions.stage
+    harness = transactions.harness
     producer = transactions.begin()
-    stage[1].asks(end(producer), 4, 99, 99)
-    stage.deliver(drop=lambda source, target, message: isinstance(message, bus.KafkaRequest))
-    assert stage[1].answer().error_code == 0
-    stage.kill(1)
+    harness[1].send_request(end(producer), 4, 99, 99)
+    harness.deliver(drop=lambda source, target, message: isinstance(message, bus.KafkaRequest))
+    assert harness[1].answer().error_code == 0
+    harness.kill(1)
     transactions.coordinate(2, isr=[2, 3])
     # Partition 0 has no leader, so its marker waits.
-    stage.wait(RETRY_MS)
+    harness.wait(RETRY_MS)
     assert transactions.state(2) == "PREPARE_COMMIT"
-    stage.dictate(
+    harness.commit_metadata(
         r.PartitionChanged(
             topic_id=TOPIC_ID,
             partition=0,
@@ -209,7 +209,7 @@ def test_the_next_coordinator_ends_what_was_decided() -> None:
             partition_epoch=1,
         ),
     )
-    stage.wait(2 * RETRY_MS)
+    harness.wait(2 * RETRY_MS)
     assert transactions.state(2) == "COMPLETE_COMMIT"
 
 
@@ -217,25 +217,25 @@ def test_the_next_coordinator_ends_what_was_decided() -> None:
 def test_a_lost_message_is_repeated(kind: type[bus.Message]) -> None:
     """TXN-7."""
     transactions = Transactions(2)
-    stage = transactions.stage
+    harness = transactions.harness
     producer = transactions.begin()
-    stage[1].asks(end(producer), 4, 99, 99)
-    stage.deliver(drop=lambda source, target, message: isinstance(message, kind))
-    assert stage[1].answer().error_code == 0
-    stage.wait(RESPONSE_MS - 10)
+    harness[1].send_request(end(producer), 4, 99, 99)
+    harness.deliver(drop=lambda source, target, message: isinstance(message, kind))
+    assert harness[1].answer().error_code == 0
+    harness.wait(RESPONSE_MS - 10)
     assert transactions.state() == "PREPARE_COMMIT"
-    stage.wait(RETRY_MS + 20)
+    harness.wait(RETRY_MS + 20)
     assert transactions.state() == "COMPLETE_COMMIT"
 
 
 def test_the_death_of_a_leader_ends_the_wait_for_its_response() -> None:
     transactions = Transactions(3)
-    stage = transactions.stage
+    harness = transactions.harness
     producer = transactions.begin()
-    stage[1].asks(end(producer), 4, 99, 99)
-    stage.deliver(drop=lambda source, target, message: (source, target) == (1, 3))
-    stage.kill(3)
-    stage.dictate(
+    harness[1].send_request(end(producer), 4, 99, 99)
+    harness.deliver(drop=lambda source, target, message: (source, target) == (1, 3))
+    harness.kill(3)
+    harness.commit_metadata(
         r.PartitionChanged(
             topic_id=STATE_ID,
             partition=0,
@@ -264,7 +264,7 @@ def test_the_death_of_a_leader_ends_the_wait_for_its_response() -> None:
             partition_epoch=1,
         ),
     )
-    stage.wait(2 * RETRY_MS)
+    harness.wait(2 * RETRY_MS)
     assert 2 * RETRY_MS < RESPONSE_MS
     assert transactions.state() == "COMPLETE_COMMIT"
 
@@ -272,10 +272,10 @@ def test_the_death_of_a_leader_ends_the_wait_for_its_response() -> None:
 def test_overdue_transactions_are_aborted_and_unused_ids_deleted() -> None:
     transactions = Transactions(transactional_id_expiration_ms="1800000")
     producer = transactions.begin()
-    transactions.stage.wait(70_000)
+    transactions.harness.wait(70_000)
     assert transactions.state() == "COMPLETE_ABORT"
     assert transactions.ask(end(producer), 4).error_code == FENCED
-    transactions.stage.wait(3_600_000)
+    transactions.harness.wait(3_600_000)
     response = transactions.ask(end(producer), 4)
     assert response.error_code == ErrorCode.INVALID_PRODUCER_ID_MAPPING
 
@@ -293,8 +293,8 @@ def test_many_overdue_transactions_are_aborted_in_portions(monkeypatch: pytest.M
         begun = add(ProducerIdAndEpoch(initialized.producer_id, initialized.producer_epoch), 0)
         begun.v3_and_below_transactional_id = id
         assert errors(transactions.ask(begun, 3)) == [0]
-    transactions.stage.wait(interval_ms + 100)
-    [first, second] = transactions.stage[1].traced(TransactionTimedOut)
+    transactions.harness.wait(interval_ms + 100)
+    [first, second] = transactions.harness[1].traced(TransactionTimedOut)
     assert (first.transactional_id, second.transactional_id) == ("first", "second")
 
 
@@ -316,8 +316,8 @@ def test_transactions_are_listed_and_described() -> None:
 def test_a_coordinator_that_is_loading_reports_no_transaction_as_missing() -> None:
     transactions = Transactions()
     transactions.begin()
-    broker = transactions.stage[1]
-    transactions.stage.dictate(
+    broker = transactions.harness[1]
+    transactions.harness.commit_metadata(
         r.PartitionChanged(
             topic_id=STATE_ID,
             partition=0,
@@ -328,10 +328,10 @@ def test_a_coordinator_that_is_loading_reports_no_transaction_as_missing() -> No
             partition_epoch=1,
         )
     )
-    broker.asks(DescribeTransactionsRequest(transactional_ids=[ID]), 0)
+    broker.send_request(DescribeTransactionsRequest(transactional_ids=[ID]), 0)
     [described] = broker.answer().transaction_states
     assert described.error_code == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
-    broker.asks(ListTransactionsRequest(), 2)
+    broker.send_request(ListTransactionsRequest(), 2)
     assert broker.answer().error_code == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
 
 
@@ -351,15 +351,15 @@ def test_a_list_of_too_many_ids_needs_a_filter(monkeypatch: pytest.MonkeyPatch) 
 
 def test_a_transaction_that_is_being_ended_has_the_partitions_without_a_marker() -> None:
     transactions = Transactions(2)
-    stage = transactions.stage
+    harness = transactions.harness
     producer = transactions.begin()
-    stage[1].asks(end(producer), 4, 50, 50)
-    stage.deliver(
+    harness[1].send_request(end(producer), 4, 50, 50)
+    harness.deliver(
         drop=lambda _, target, message: target == 2 and isinstance(message, bus.KafkaRequest)
     )
-    stage[1].answers()
-    stage[1].asks(DescribeTransactionsRequest(transactional_ids=["pay"]), 0)
-    [pay] = stage[1].answer().transaction_states
+    harness[1].answers()
+    harness[1].send_request(DescribeTransactionsRequest(transactional_ids=["pay"]), 0)
+    [pay] = harness[1].answer().transaction_states
     assert pay.transaction_state == "PrepareCommit"
     assert [(topic.topic, topic.partitions) for topic in pay.topics] == [("orders", [1])]
 
@@ -381,7 +381,7 @@ def test_a_transaction_that_is_being_ended_has_the_partitions_without_a_marker()
 def test_listed_transactions_are_filtered(filters: dict[str, Any], is_listed: bool) -> None:
     transactions = Transactions()
     transactions.begin()
-    transactions.stage.wait(1_000)
+    transactions.harness.wait(1_000)
     listed = transactions.ask(ListTransactionsRequest(**filters), 2)
     assert listed.error_code == 0
     expected = ["pay"] if is_listed else []
@@ -401,59 +401,59 @@ def test_a_list_names_states_that_do_not_exist_and_refuses_an_invalid_pattern() 
 
 def test_a_request_waits_while_the_markers_of_the_last_transaction_are_written() -> None:
     transactions = Transactions(2)
-    stage = transactions.stage
+    harness = transactions.harness
     producer = transactions.begin()
-    stage[1].asks(end(producer), 4, 50, 50)
-    stage.deliver(drop=lambda source, target, message: isinstance(message, bus.KafkaResponse))
-    assert stage[1].answer().error_code == 0
+    harness[1].send_request(end(producer), 4, 50, 50)
+    harness.deliver(drop=lambda source, target, message: isinstance(message, bus.KafkaResponse))
+    assert harness[1].answer().error_code == 0
     for number, request in enumerate((add(producer, 0), end(producer), initialize()), 60):
-        stage[1].asks(request, 3, number, number)
-    stage.wait(BUSY_MS - 1)
-    assert stage[1].answers() == []
-    stage.wait(1)
+        harness[1].send_request(request, 3, number, number)
+    harness.wait(BUSY_MS - 1)
+    assert harness[1].answers() == []
+    harness.wait(1)
     busy = ErrorCode.CONCURRENT_TRANSACTIONS
-    added, ended, initialized = stage[1].answers()
+    added, ended, initialized = harness[1].answers()
     assert (errors(added), ended.error_code, initialized.error_code) == ([busy], busy, busy)
-    stage[1].asks(add(producer, 0), 3, 70, 70)
-    stage.wait(BUSY_MS - 1)
-    assert stage[1].answers() == []
+    harness[1].send_request(add(producer, 0), 3, 70, 70)
+    harness.wait(BUSY_MS - 1)
+    assert harness[1].answers() == []
 
 
 def test_any_number_of_producers_may_wait_for_the_same_id() -> None:
     transactions = Transactions()
-    stage = transactions.stage
+    harness = transactions.harness
     transactions.begin()
     for number in range(50, 70):
-        stage[1].asks(initialize(), 5, number, number)
-    stage.deliver()
-    stage.wait(BUSY_MS - 1)
-    responses = stage[1].answers()
+        harness[1].send_request(initialize(), 5, number, number)
+    harness.deliver()
+    harness.wait(BUSY_MS - 1)
+    responses = harness[1].answers()
     assert [response.error_code for response in responses] == [0] * 20
     assert [response.producer_epoch for response in responses] == list(range(2, 22))
 
 
 def test_requests_that_wait_learn_that_another_broker_coordinates_now() -> None:
     transactions = Transactions(2)
-    stage = transactions.stage
+    harness = transactions.harness
     producer = transactions.begin()
-    stage[1].asks(end(producer), 4, 50, 50)
-    stage.deliver(drop=lambda source, target, message: isinstance(message, bus.KafkaResponse))
-    stage[1].answers()
-    stage[1].asks(add(producer, 0), 3, 60, 60)
+    harness[1].send_request(end(producer), 4, 50, 50)
+    harness.deliver(drop=lambda source, target, message: isinstance(message, bus.KafkaResponse))
+    harness[1].answers()
+    harness[1].send_request(add(producer, 0), 3, 60, 60)
     transactions.coordinate(2)
-    assert errors(stage[1].answer()) == [ErrorCode.NOT_COORDINATOR]
+    assert errors(harness[1].answer()) == [ErrorCode.NOT_COORDINATOR]
 
 
 def test_an_empty_transaction_is_complete_at_once() -> None:
     """Its last record is appended while the broker deals with the commit of the one before."""
     transactions = Transactions()
-    stage = transactions.stage
+    harness = transactions.harness
     initialized = transactions.ask(initialize(), 5)
     producer = ProducerIdAndEpoch(initialized.producer_id, initialized.producer_epoch)
     assert errors(transactions.ask(add(producer), 3)) == []
-    stage[1].asks(end(producer), 4, 50, 50)
-    assert stage[1].answer().error_code == 0
-    log = stage[1].core.replicas[STATE].log
+    harness[1].send_request(end(producer), 4, 50, 50)
+    assert harness[1].answer().error_code == 0
+    log = harness[1].core.replicas[STATE].log
     assert transactions.state() == "COMPLETE_COMMIT"
     assert log.high_watermark == log.log_end_offset
 
@@ -461,75 +461,75 @@ def test_an_empty_transaction_is_complete_at_once() -> None:
 def test_the_requests_of_a_producer_keep_their_order() -> None:
     """librdkafka issue 4849: an abort that overtakes the first partition is a fatal error."""
     transactions = Transactions()
-    stage = transactions.stage
+    harness = transactions.harness
     producer = transactions.begin()
     for number, (request, version) in enumerate(
         [(end(producer), 1), (add(producer, 0), 0), (end(producer, commits=False), 1)], 50
     ):
-        stage[1].asks(request, version, 50, number)
+        harness[1].send_request(request, version, 50, number)
     # The first transaction is still being ended.
-    assert len(stage[1].answers()) == 1
-    stage.deliver()
-    stage.wait(5)
-    added, aborted = stage[1].answers()
+    assert len(harness[1].answers()) == 1
+    harness.deliver()
+    harness.wait(5)
+    added, aborted = harness[1].answers()
     assert (errors(added), aborted.error_code) == ([0], 0)
-    stage.wait(BUSY_MS)
-    assert stage[1].answers() == []
-    assert not stage[1].core.context.transactional_requests.by_id
+    harness.wait(BUSY_MS)
+    assert harness[1].answers() == []
+    assert not harness[1].core.context.transactional_requests.by_id
 
 
 def test_a_request_that_waits_for_too_long_lets_the_next_ones_wait() -> None:
     transactions = Transactions(2)
-    stage = transactions.stage
+    harness = transactions.harness
     producer = transactions.begin()
-    stage[1].asks(end(producer), 1, 50, 50)
-    stage.deliver(drop=lambda source, target, message: isinstance(message, bus.KafkaRequest))
-    assert stage[1].answer().error_code == 0
-    stage[1].asks(add(producer, 0), 0, 51, 51)
-    stage.wait(BUSY_MS // 2)
-    stage[1].asks(add(producer, 1), 0, 52, 52)
-    stage.wait(BUSY_MS // 2 + 10)
-    assert errors(stage[1].answer()) == [ErrorCode.CONCURRENT_TRANSACTIONS]
-    stage.wait(BUSY_MS // 2)
-    assert errors(stage[1].answer()) == [ErrorCode.CONCURRENT_TRANSACTIONS]
-    assert not stage[1].core.context.transactional_requests.by_id
+    harness[1].send_request(end(producer), 1, 50, 50)
+    harness.deliver(drop=lambda source, target, message: isinstance(message, bus.KafkaRequest))
+    assert harness[1].answer().error_code == 0
+    harness[1].send_request(add(producer, 0), 0, 51, 51)
+    harness.wait(BUSY_MS // 2)
+    harness[1].send_request(add(producer, 1), 0, 52, 52)
+    harness.wait(BUSY_MS // 2 + 10)
+    assert errors(harness[1].answer()) == [ErrorCode.CONCURRENT_TRANSACTIONS]
+    harness.wait(BUSY_MS // 2)
+    assert errors(harness[1].answer()) == [ErrorCode.CONCURRENT_TRANSACTIONS]
+    assert not harness[1].core.context.transactional_requests.by_id
 
 
 def test_a_request_behind_one_that_is_not_committed_waits_for_a_limited_time() -> None:
     transactions = Transactions(2)
-    stage = transactions.stage
+    harness = transactions.harness
     producer = transactions.begin()
-    stage[1].asks(end(producer), 4, 50, 50)
-    stage[1].asks(add(producer, 0), 3, 51, 51)
-    stage.wait(BUSY_MS, deliver=False)
-    assert errors(stage[1].answer()) == [ErrorCode.CONCURRENT_TRANSACTIONS]
+    harness[1].send_request(end(producer), 4, 50, 50)
+    harness[1].send_request(add(producer, 0), 3, 51, 51)
+    harness.wait(BUSY_MS, deliver=False)
+    assert errors(harness[1].answer()) == [ErrorCode.CONCURRENT_TRANSACTIONS]
 
 
 def test_a_request_that_may_not_wait_is_refused_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     transactions = Transactions(2)
-    stage = transactions.stage
+    harness = transactions.harness
     producer = transactions.begin()
     monkeypatch.setattr(purgatory, "LIMITS", msgspec.structs.replace(LIMITS, purgatory_requests=0))
-    stage[1].asks(end(producer), 4, 50, 50)
+    harness[1].send_request(end(producer), 4, 50, 50)
     # This request would wait for the one before it.
-    stage[1].asks(add(producer, 0), 3, 51, 51)
-    assert errors(stage[1].answer()) == [ErrorCode.CONCURRENT_TRANSACTIONS]
-    stage.deliver(drop=lambda source, target, message: isinstance(message, bus.KafkaRequest))
-    assert stage[1].answer().error_code == 0
+    harness[1].send_request(add(producer, 0), 3, 51, 51)
+    assert errors(harness[1].answer()) == [ErrorCode.CONCURRENT_TRANSACTIONS]
+    harness.deliver(drop=lambda source, target, message: isinstance(message, bus.KafkaRequest))
+    assert harness[1].answer().error_code == 0
     # This one would wait for the markers.
-    stage[1].asks(add(producer, 0), 3, 52, 52)
-    assert errors(stage[1].answer()) == [ErrorCode.CONCURRENT_TRANSACTIONS]
+    harness[1].send_request(add(producer, 0), 3, 52, 52)
+    assert errors(harness[1].answer()) == [ErrorCode.CONCURRENT_TRANSACTIONS]
 
 
 def test_a_former_coordinator_does_not_confirm_a_transaction_of_its_successor() -> None:
     """TXN-1. With version 1 of the protocol, both transactions have the same producer epoch."""
     transactions = Transactions(3)
     producer = transactions.begin()
-    stage = transactions.stage
+    harness = transactions.harness
     assert transactions.ask(end(producer), 4).error_code == 0
     assert transactions.ask(end(producer), 4).error_code == 0
     replicas = transactions.replicas
-    stage.dictate(
+    harness.commit_metadata(
         r.PartitionChanged(
             topic_id=STATE_ID,
             partition=0,
@@ -543,10 +543,10 @@ def test_a_former_coordinator_does_not_confirm_a_transaction_of_its_successor() 
     )
     transactions.settle()
     assert errors(transactions.ask(add(producer, 0), 3, to=2)) == [0]
-    stage[1].asks(end(producer), 4, 99, 99)
+    harness[1].send_request(end(producer), 4, 99, 99)
     transactions.settle()
-    assert stage[1].answers() == []
-    stage.tell(1)
+    assert harness[1].answers() == []
+    harness.send_metadata(1)
     transactions.settle()
-    assert stage[1].answer().error_code == ErrorCode.NOT_COORDINATOR
+    assert harness[1].answer().error_code == ErrorCode.NOT_COORDINATOR
     assert transactions.state(2) == "ONGOING"

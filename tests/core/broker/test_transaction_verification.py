@@ -25,7 +25,7 @@ from kcluster.wire.messages.end_txn import EndTxnResponse
 from kcluster.wire.messages.init_producer_id import InitProducerIdResponse
 from kcluster.wire.messages.produce import PartitionProduceData, ProduceRequest
 from kcluster.wire.records.batches import TRANSACTIONAL
-from tests.support.core.broker.stage import (
+from tests.support.core.broker.harness import (
     TOPIC_ID,
     TP,
     batch,
@@ -35,7 +35,7 @@ from tests.support.core.broker.stage import (
     produce,
     produced,
 )
-from tests.support.core.broker.transactions_stage import (
+from tests.support.core.broker.transactions_harness import (
     ID,
     STATE_ID,
     TIMEOUT_MS,
@@ -87,27 +87,27 @@ def pair(**settings: str) -> Transactions:
 
 def outcomes(transactions: Transactions) -> list[tuple[int, int]]:
     """(error, base offset) of the answers to Produce requests."""
-    parts = [produced(response) for response in transactions.stage[1].answers()]
+    parts = [produced(response) for response in transactions.harness[1].answers()]
     return [(part.error_code, part.base_offset) for part in parts]
 
 
 def test_only_the_first_batch_of_a_transaction_waits_for_the_coordinator() -> None:
     transactions = pair()
     producer = begin(transactions, 0)
-    stage = transactions.stage
-    stage[1].asks(write(producer), V1)
-    assert stage[1].log.log_end_offset == 0
-    stage.deliver()
+    harness = transactions.harness
+    harness[1].send_request(write(producer), V1)
+    assert harness[1].log.log_end_offset == 0
+    harness.deliver()
     assert outcomes(transactions) == [(0, 0)]
-    stage[1].asks(write(producer, 1), V1)
-    assert stage[1].log.log_end_offset == 2
-    assert not stage.waiting(bus.KafkaRequest)
+    harness[1].send_request(write(producer, 1), V1)
+    assert harness[1].log.log_end_offset == 2
+    assert not harness.waiting(bus.KafkaRequest)
     # The next transaction is another one.
-    stage.deliver()
+    harness.deliver()
     transactions.ask(end(producer), 4, to=2)
     assert errors(transactions.ask(add(producer, 0), 3, to=2)) == [0]
-    stage[1].asks(write(producer, 2), V1)
-    assert stage.waiting(bus.KafkaRequest)
+    harness[1].send_request(write(producer, 2), V1)
+    assert harness.waiting(bus.KafkaRequest)
 
 
 @pytest.mark.parametrize(
@@ -119,10 +119,10 @@ def test_a_batch_outside_of_a_transaction_is_refused(version: int, error: ErrorC
     transactions = pair()
     producer = begin(transactions, 1)
     for _ in range(2):
-        transactions.stage[1].asks(write(producer), version)
+        transactions.harness[1].send_request(write(producer), version)
         transactions.settle()
         assert outcomes(transactions) == [(error, -1)]
-    log = transactions.stage[1].log
+    log = transactions.harness[1].log
     assert log.log_end_offset == 0
     assert log.producers.transactions.guards == {}
 
@@ -142,7 +142,7 @@ def test_a_batch_without_records_opens_no_transaction() -> None:
     )
     request.transactional_id = ID
     assert produced(transactions.ask(request, V1)).error_code
-    assert transactions.stage[1].log.log_end_offset == 0
+    assert transactions.harness[1].log.log_end_offset == 0
 
 
 def test_a_batch_for_an_unknown_partition_is_refused() -> None:
@@ -172,7 +172,7 @@ def test_a_partition_without_a_whole_batch_does_not_affect_the_others(
 def test_another_producer_writes_nothing(change: dict[str, int], error: ErrorCode) -> None:
     transactions = pair()
     producer = begin(transactions, 0)
-    transactions.stage[1].asks(write(producer._replace(**change)), V1)
+    transactions.harness[1].send_request(write(producer._replace(**change)), V1)
     transactions.settle()
     assert outcomes(transactions) == [(error, -1)]
 
@@ -180,12 +180,12 @@ def test_another_producer_writes_nothing(change: dict[str, int], error: ErrorCod
 def test_requests_in_flight_keep_their_order_and_hold_up_nobody_else() -> None:
     transactions = pair()
     producer = begin(transactions, 0)
-    stage = transactions.stage
+    harness = transactions.harness
     for sequence in range(5):
-        stage[1].asks(write(producer, sequence), V1, correlation=sequence)
-    stage[1].asks(produce(b"plain"), V1, connection=2)
-    assert stage[1].log.log_end_offset == 1
-    stage.deliver()
+        harness[1].send_request(write(producer, sequence), V1, correlation=sequence)
+    harness[1].send_request(produce(b"plain"), V1, connection=2)
+    assert harness[1].log.log_end_offset == 1
+    harness.deliver()
     assert outcomes(transactions) == [(0, 0)] + [(0, offset) for offset in range(1, 6)]
 
 
@@ -195,8 +195,8 @@ def test_a_request_for_a_verified_partition_does_not_overtake_one_that_waits() -
     transactions.ask(write(producer), V1)
     both = write(producer, 1)
     both.topic_data += write(producer, index=1).topic_data
-    transactions.stage[1].asks(both, V1, correlation=1)
-    transactions.stage[1].asks(write(producer, 2), V1, correlation=2)
+    transactions.harness[1].send_request(both, V1, correlation=1)
+    transactions.harness[1].send_request(write(producer, 2), V1, correlation=2)
     transactions.settle()
     assert outcomes(transactions) == [(0, 1), (0, 2)]
 
@@ -205,27 +205,27 @@ def test_a_batch_that_waits_outlives_the_buffer_in_which_it_was_received() -> No
     transactions = pair()
     parts = request_frame(write(begin(transactions, 0)), V1, 1, "test")
     frame = memoryview(bytearray(b"".join(parts)))[4:]
-    transactions.stage[1].run(Request(1, frame, ON_THE_BUS))
+    transactions.harness[1].run(Request(1, frame, ON_THE_BUS))
     frame[:] = bytes(len(frame))
     transactions.settle()
-    assert transactions.stage[1].records() == [b"v"]
+    assert transactions.harness[1].records() == [b"v"]
 
 
 def test_a_leader_that_stood_still_appends_no_batch_that_has_waited() -> None:
     """INV-19. Another broker may lead the partition by now."""
     transactions = pair()
-    leader = transactions.stage[1]
-    leader.asks(write(begin(transactions, 0)), V1, connection=50)
+    leader = transactions.harness[1]
+    leader.send_request(write(begin(transactions, 0)), V1, connection=50)
     leader.run(ProcessStalled(60_000))
-    transactions.stage.deliver()
+    transactions.harness.deliver()
     assert (leader.answers(), leader.closed) == ([], [50])
     assert leader.log.log_end_offset == 0
 
 
 def test_one_question_is_about_all_partitions_that_wait() -> None:
     transactions = Transactions()
-    stage = transactions.stage
-    stage.dictate(
+    harness = transactions.harness
+    harness.commit_metadata(
         r.PartitionChanged(
             topic_id=TOPIC_ID,
             partition=2,
@@ -240,11 +240,11 @@ def test_one_question_is_about_all_partitions_that_wait() -> None:
     producer = ProducerIdAndEpoch(initialized.producer_id, initialized.producer_epoch)
     assert not any(errors(transactions.ask(add(producer, 0, 1, 2), 3)))
     for index in range(3):
-        stage[1].asks(write(producer, index=index), V1, correlation=index)
+        harness[1].send_request(write(producer, index=index), V1, correlation=index)
     requests = 0
-    while stage.wires:
-        requests += len(stage.waiting(bus.KafkaRequest))
-        stage.deliver_one(0)
+    while harness.wires:
+        requests += len(harness.waiting(bus.KafkaRequest))
+        harness.deliver_one(0)
     assert requests == 2
     assert outcomes(transactions) == [(0, 0)] * 3
 
@@ -253,18 +253,18 @@ def test_a_marker_between_question_and_append_keeps_the_batch_out() -> None:
     """KAFKA-14884. The coordinator has said yes, but the transaction ends before that arrives."""
     transactions = pair()
     producer = begin(transactions, 0)
-    stage = transactions.stage
-    stage[1].asks(write(producer), V1)
-    stage.deliver_one(0)
-    [response] = stage.wires
-    stage.wires.clear()
-    stage[2].asks(end(producer, commits=False), 4, 99)
+    harness = transactions.harness
+    harness[1].send_request(write(producer), V1)
+    harness.deliver_one(0)
+    [response] = harness.wires
+    harness.wires.clear()
+    harness[2].send_request(end(producer, commits=False), 4, 99)
     transactions.settle()
     assert transactions.state(2) == "COMPLETE_ABORT"
-    stage.wires.append(response)
-    stage.deliver()
+    harness.wires.append(response)
+    harness.deliver()
     assert outcomes(transactions) == [(UNCERTAIN, -1)]
-    stage[1].asks(write(producer), V1)
+    harness[1].send_request(write(producer), V1)
     transactions.settle()
     assert outcomes(transactions) == [(ErrorCode.INVALID_TXN_STATE, -1)]
 
@@ -272,16 +272,16 @@ def test_a_marker_between_question_and_append_keeps_the_batch_out() -> None:
 def test_a_client_tries_again_when_the_coordinator_does_not_answer() -> None:
     transactions = pair()
     producer = begin(transactions, 0)
-    stage = transactions.stage
+    harness = transactions.harness
     for sequence in range(3):
-        stage[1].asks(write(producer, sequence), V1, correlation=sequence)
-    stage.deliver(drop=lambda source, target, message: isinstance(message, bus.KafkaRequest))
-    stage.wait(RESPONSE_MS + 200)
+        harness[1].send_request(write(producer, sequence), V1, correlation=sequence)
+    harness.deliver(drop=lambda source, target, message: isinstance(message, bus.KafkaRequest))
+    harness.wait(RESPONSE_MS + 200)
     assert outcomes(transactions) == [(UNCERTAIN, -1)] * 3
     # The second batch must not become the first one.
-    stage[1].asks(write(producer, 1), V1)
-    stage[1].asks(write(producer, 0), V1, correlation=2)
-    stage[1].asks(write(producer, 1), V1, correlation=3)
+    harness[1].send_request(write(producer, 1), V1)
+    harness[1].send_request(write(producer, 0), V1, correlation=2)
+    harness[1].send_request(write(producer, 1), V1, correlation=3)
     transactions.settle()
     refused = ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, -1
     assert outcomes(transactions) == [refused, (0, 0), (0, 1)]
@@ -292,7 +292,7 @@ def test_without_a_coordinator_the_client_tries_again(version: int, sequence: in
     transactions = pair()
     producer = begin(transactions, 0)
     transactions.coordinate(-1)
-    transactions.stage[1].asks(write(producer, sequence), version)
+    transactions.harness[1].send_request(write(producer, sequence), version)
     assert outcomes(transactions) == [(UNCERTAIN, -1)]
 
 
@@ -302,14 +302,14 @@ def test_what_waits_is_bounded(limits: dict[str, int], monkeypatch: pytest.Monke
     transactions = pair()
     producer = begin(transactions, 0)
     for sequence in range(3):
-        transactions.stage[1].asks(write(producer, sequence), V1, sequence + 1)
+        transactions.harness[1].send_request(write(producer, sequence), V1, sequence + 1)
     assert outcomes(transactions) == [(UNCERTAIN, -1)]
     transactions.settle()
     assert outcomes(transactions) == [(0, 0), (0, 1)]
     # The first batch of the next transaction may wait again.
     transactions.ask(end(producer), 4, to=2)
     transactions.ask(add(producer, 0), 3, to=2)
-    transactions.stage[1].asks(write(producer, 2), V1)
+    transactions.harness[1].send_request(write(producer, 2), V1)
     transactions.settle()
     assert outcomes(transactions) == [(0, 3)]
 
@@ -329,7 +329,7 @@ def test_a_request_has_one_producer() -> None:
     producer = begin(transactions, 0)
     request = write(producer)
     request.topic_data += write(ProducerIdAndEpoch(5, 0), index=1).topic_data
-    transactions.stage[1].asks(request, V1)
+    transactions.harness[1].send_request(request, V1)
     assert outcomes(transactions) == [(ErrorCode.INVALID_PRODUCER_ID_MAPPING, -1)]
 
 
@@ -337,13 +337,13 @@ def test_a_transaction_that_nobody_ends_does_not_stop_the_next_one() -> None:
     """It began while brokers did not ask the coordinator."""
     transactions = pair(transaction_partition_verification_enable="false")
     old = begin(transactions, 1)
-    stage = transactions.stage
-    stage[1].asks(write(old), V1)
+    harness = transactions.harness
+    harness[1].send_request(write(old), V1)
     transactions.ask(end(old), 4, to=2)
-    assert old.id in stage[1].log.producers.transactions.open
+    assert old.id in harness[1].log.producers.transactions.open
     new = begin(transactions)
     assert new == old._replace(epoch=old.epoch + 1)
-    stage[1].asks(write(new), V2, correlation=2)
+    harness[1].send_request(write(new), V2, correlation=2)
     transactions.settle()
     assert outcomes(transactions) == [(0, 0), (0, 1)]
 
@@ -354,20 +354,20 @@ def test_a_transaction_that_nobody_ends_does_not_stop_the_next_one() -> None:
 def test_produce_adds_the_partition_and_each_transaction_has_an_epoch() -> None:
     transactions = pair()
     producer = begin(transactions)
-    stage = transactions.stage
+    harness = transactions.harness
     for transaction in range(3):
         # The second transaction begins while the first one is still being ended.
-        stage[1].asks(write(producer, 0), V2)
-        stage[1].asks(write(producer, 1), V2, correlation=2)
+        harness[1].send_request(write(producer, 0), V2)
+        harness[1].send_request(write(producer, 1), V2, correlation=2)
         transactions.settle()
         assert outcomes(transactions) == [(0, 3 * transaction), (0, 3 * transaction + 1)]
-        stage[2].asks(end(producer), 5, 99)
-        stage.deliver(drop=lambda source, target, message: isinstance(message, bus.KafkaRequest))
-        [ended] = stage[2].answers()
+        harness[2].send_request(end(producer), 5, 99)
+        harness.deliver(drop=lambda source, target, message: isinstance(message, bus.KafkaRequest))
+        [ended] = harness[2].answers()
         assert (ended.error_code, ended.producer_id) == (0, producer.id)
         assert ended.producer_epoch == producer.epoch + 1
         producer = ProducerIdAndEpoch(ended.producer_id, ended.producer_epoch)
-        stage.wait(RESPONSE_MS + 200, deliver=transaction > 0)
+        harness.wait(RESPONSE_MS + 200, deliver=transaction > 0)
 
 
 def test_produce_adds_the_partition_also_when_verification_is_disabled() -> None:
@@ -376,20 +376,20 @@ def test_produce_adds_the_partition_also_when_verification_is_disabled() -> None
     producer = begin(transactions)
     transactions.ask(write(producer), V2)
     assert transactions.ask(end(producer), 5, to=2).error_code == 0
-    assert transactions.stage[1].log.last_stable_offset == 2
+    assert transactions.harness[1].log.last_stable_offset == 2
 
 
 def test_the_next_transaction_waits_for_the_marker_of_the_last_one() -> None:
     """The marker arrives between the question and the answer, and does not belong to it."""
     transactions = pair()
     producer = begin(transactions)
-    stage = transactions.stage
-    stage[1].asks(write(producer), V2)
-    stage.deliver()
-    stage[2].asks(end(producer), 5, 99)
-    while not stage[2].replies:
-        stage.deliver_one(0)
-    stage[1].asks(write(producer._replace(epoch=producer.epoch + 1)), V2)
+    harness = transactions.harness
+    harness[1].send_request(write(producer), V2)
+    harness.deliver()
+    harness[2].send_request(end(producer), 5, 99)
+    while not harness[2].replies:
+        harness.deliver_one(0)
+    harness[1].send_request(write(producer._replace(epoch=producer.epoch + 1)), V2)
     transactions.settle()
     assert outcomes(transactions) == [(0, 0), (0, 2)]
 
@@ -398,7 +398,7 @@ def test_a_producer_begins_with_the_first_sequence_number() -> None:
     """KAFKA-18202."""
     transactions = pair()
     producer = begin(transactions)
-    transactions.stage[1].asks(write(producer, 1), V2)
+    transactions.harness[1].send_request(write(producer, 1), V2)
     transactions.settle()
     assert outcomes(transactions) == [(ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, -1)]
 
@@ -407,10 +407,10 @@ def test_a_client_may_mix_both_versions_of_the_protocol() -> None:
     """It knows a new version of Produce, and an old one of EndTxn."""
     transactions = pair()
     producer = begin(transactions)
-    transactions.stage[1].asks(write(producer), V2)
+    transactions.harness[1].send_request(write(producer), V2)
     transactions.settle()
     transactions.ask(end(producer), 4, to=2)
-    transactions.stage[1].asks(write(producer, 1), V1, correlation=2)
+    transactions.harness[1].send_request(write(producer, 1), V1, correlation=2)
     transactions.settle()
     assert outcomes(transactions) == [(0, 0), (ErrorCode.INVALID_TXN_STATE, -1)]
 
@@ -418,7 +418,7 @@ def test_a_client_may_mix_both_versions_of_the_protocol() -> None:
 def test_a_follower_says_that_it_does_not_lead_whatever_the_sequence_number() -> None:
     transactions = pair()
     producer = begin(transactions)
-    transactions.stage[1].asks(write(producer, 1, index=1), V2)
+    transactions.harness[1].send_request(write(producer, 1, index=1), V2)
     assert outcomes(transactions) == [(ErrorCode.NOT_LEADER_OR_FOLLOWER, -1)]
 
 
@@ -445,7 +445,7 @@ class Chaos:
         self.version = version
         interval = {"transaction_abort_timed_out_transaction_cleanup_interval_ms": "500"}
         self.transactions = Transactions(3, coordinator=2, **interval)
-        self.stage = self.transactions.stage
+        self.harness = self.transactions.harness
         self.producer = begin(self.transactions)
         self.coordinator = 2
         self.connection = 100
@@ -453,7 +453,7 @@ class Chaos:
     def take(self, step: str | list[int]) -> None:
         if isinstance(step, list):
             for pick in step:
-                self.stage.deliver_one(pick)
+                self.harness.deliver_one(pick)
         elif step == "write":
             produce_version = V1 if self.version == 1 else V2
             self.ask(write(self.producer, self.next_sequence()), produce_version, 1)
@@ -461,7 +461,7 @@ class Chaos:
             self.coordinator = 5 - self.coordinator
             epoch = self.transactions.epoch
             self.transactions.epoch += 1
-            self.stage.dictate(
+            self.harness.commit_metadata(
                 r.PartitionChanged(
                     topic_id=STATE_ID,
                     partition=0,
@@ -473,7 +473,7 @@ class Chaos:
                 )
             )
         elif step == "time out":
-            self.stage.wait(TIMEOUT_MS, deliver=False)
+            self.harness.wait(TIMEOUT_MS, deliver=False)
         else:
             requests: dict[str, tuple[Message, int]] = {
                 "new": (initialize(), 5),
@@ -485,11 +485,13 @@ class Chaos:
 
     def ask(self, request: Message, version: int, broker: int) -> None:
         self.connection += 1
-        self.stage[broker].asks(request, version, self.connection)
+        self.harness[broker].send_request(request, version, self.connection)
 
     def next_sequence(self) -> int:
         """Of the log. The client may have sent this batch already."""
-        epoch, batches = self.stage[1].log.producers.last_batches().get(self.producer.id, (-1, []))
+        epoch, batches = (
+            self.harness[1].log.producers.last_batches().get(self.producer.id, (-1, []))
+        )
         if batches and epoch == self.producer.epoch:
             return batches[-1][1] + 1
         return 0
@@ -497,7 +499,7 @@ class Chaos:
     def learn(self) -> None:
         """Go on with the newest producer that was answered."""
         for id in (2, 3):
-            for response in self.stage[id].answers():
+            for response in self.harness[id].answers():
                 if isinstance(response, InitProducerIdResponse | EndTxnResponse):
                     producer = ProducerIdAndEpoch(response.producer_id, response.producer_epoch)
                     self.producer = max(self.producer, producer)
@@ -525,29 +527,29 @@ def test_a_batch_and_a_marker_may_meet_in_any_order(version: int) -> None:
         if responded < request_step:
             continue
         chaos = Chaos(version)
-        stage = chaos.stage
+        harness = chaos.harness
         if version == 1:
             chaos.take("add")
-            stage.deliver()
+            harness.deliver()
         chaos.take("write")
-        request = stage.wires.pop()
+        request = harness.wires.pop()
         response: list[Any] = []
         for sent in range(MESSAGES):
             if sent == request_step:
-                stage.wires.insert(0, request)
-                stage.deliver_one(0)
+                harness.wires.insert(0, request)
+                harness.deliver_one(0)
             if sent == 0:
                 chaos.take("commit" if responded % 2 else "abort")
             if sent < responded:
                 # The leader gets the answer of the coordinator later.
-                response += [wire for wire in stage.wires if is_answer(wire)]
-                stage.wires = [wire for wire in stage.wires if not is_answer(wire)]
+                response += [wire for wire in harness.wires if is_answer(wire)]
+                harness.wires = [wire for wire in harness.wires if not is_answer(wire)]
             elif sent == responded:
-                stage.wires += response
-            stage.deliver_one(0)
-            stage.wait(0, deliver=False)
+                harness.wires += response
+            harness.deliver_one(0)
+            harness.wait(0, deliver=False)
         check(chaos)
-        outcomes.add(produced(stage[1].answer()).error_code)
+        outcomes.add(produced(harness[1].answer()).error_code)
     late = ErrorCode.INVALID_TXN_STATE if version == 1 else ErrorCode.INVALID_PRODUCER_EPOCH
     assert outcomes == {ErrorCode.NONE, UNCERTAIN, late}
 
@@ -559,17 +561,17 @@ def is_answer(wire: tuple[int, int, bytes, list[bytes]]) -> bool:
 
 def check(chaos: Chaos) -> None:
     """The coordinator knows every open transaction, and ends it."""
-    stage = chaos.stage
-    stage.deliver()
-    stage.wait(RESPONSE_MS + 200)
-    [shard] = stage[chaos.coordinator].core.context.transactions.shards.values()
-    log = stage[1].log
+    harness = chaos.harness
+    harness.deliver()
+    harness.wait(RESPONSE_MS + 200)
+    [shard] = harness[chaos.coordinator].core.context.transactions.shards.values()
+    log = harness[1].log
     for producer_id in log.producers.transactions.open:
         transaction = shard.entries[ID].transaction
         assert transaction.state is State.ONGOING
         assert transaction.producer.id == producer_id
         assert TP in transaction.partitions
-    stage.wait(TIMEOUT_MS + 1_000)
+    harness.wait(TIMEOUT_MS + 1_000)
     assert log.last_stable_offset == log.high_watermark == log.log_end_offset
 
 
@@ -581,7 +583,7 @@ def test_records_of_an_epoch_that_the_coordinator_lacks_are_aborted(end_version:
     lost = ProducerIdAndEpoch(producer.id, producer.epoch + 1)
     assert not produced(transactions.ask(write(lost), V1)).error_code
     transactions.ask(end(producer), end_version, to=2)
-    transactions.stage.wait(2 * RETRY_MS)
+    transactions.harness.wait(2 * RETRY_MS)
     transactions.settle()
     request = fetch(0)
     request.isolation_level = READ_COMMITTED

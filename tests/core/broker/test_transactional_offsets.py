@@ -27,7 +27,7 @@ from kcluster.wire.messages.txn_offset_commit import (
 )
 from kcluster.wire.records.batches import Record, build_batch
 from kcluster.wire.records.group_records import OffsetCommitKey, encode_key
-from tests.support.core.broker.groups_stage import (
+from tests.support.core.broker.groups_harness import (
     OFFSETS,
     OFFSETS_ID,
     commit,
@@ -35,10 +35,10 @@ from tests.support.core.broker.groups_stage import (
     join,
     versions,
 )
+from tests.support.core.broker.harness import TOPIC_ID
 from tests.support.core.broker.replicating import deliver_until, intercept
 from tests.support.core.broker.request_faults import set_faults
-from tests.support.core.broker.stage import TOPIC_ID
-from tests.support.core.broker.transactions_stage import ID, Transactions, end, initialize
+from tests.support.core.broker.transactions_harness import ID, Transactions, end, initialize
 
 UNSTABLE = ErrorCode.UNSTABLE_OFFSET_COMMIT
 
@@ -49,13 +49,13 @@ class Processing(Transactions):
     def __init__(self, brokers: int = 1, **settings: str) -> None:
         super().__init__(brokers, **settings)
         self.offsets_epoch = 0
-        self.stage.dictate(r.TopicCreated(OFFSETS_TOPIC, OFFSETS_ID))
+        self.harness.commit_metadata(r.TopicCreated(OFFSETS_TOPIC, OFFSETS_ID))
         self.lead(brokers)
 
     def lead(self, leader: int) -> None:
         """Elect a new leader for `__consumer_offsets`."""
         epoch = self.offsets_epoch
-        self.stage.dictate(
+        self.harness.commit_metadata(
             r.PartitionChanged(
                 topic_id=OFFSETS_ID,
                 partition=0,
@@ -161,7 +161,7 @@ def test_a_fault_for_a_topic_meets_a_request_that_has_only_its_id(topic: str, er
     processing = Processing()
     producer = processing.producer()
     fault = RequestFault(api=28, error=ErrorCode.UNKNOWN_TOPIC_ID, topic=topic)
-    set_faults(processing.stage[1], fault)
+    set_faults(processing.harness[1], fault)
     [result] = processing.ask(committing(producer, 5), 6).topics
     assert (result.topic_id, result.partitions[0].error_code) == (TOPIC_ID, error)
     assert processing.offset(is_stable=True) == (-1 if error else UNSTABLE)
@@ -193,15 +193,15 @@ def test_a_request_for_all_stable_offsets_also_waits_for_a_transaction() -> None
 def test_an_offset_is_unstable_until_the_marker_is_committed() -> None:
     """TXN-11, TXN-12. KAFKA-17507: who is told that a marker is written also sees the offset."""
     processing = Processing(2)
-    stage = processing.stage
+    harness = processing.harness
     producer = processing.producer()
     processing.commits(producer, 5)
-    stage[1].asks(end(producer), 4, 50, 50)
-    stage.deliver(drop=lambda source, target, message: isinstance(message, bus.Push))
+    harness[1].send_request(end(producer), 4, 50, 50)
+    harness.deliver(drop=lambda source, target, message: isinstance(message, bus.Push))
     request = fetch(9)
     request.require_stable = True
-    stage[2].asks(request, 9, 60, 60)
-    [group] = stage[2].answer().groups
+    harness[2].send_request(request, 9, 60, 60)
+    [group] = harness[2].answer().groups
     assert group.topics[0].partitions[0].error_code == UNSTABLE
     assert processing.state() == "PREPARE_COMMIT"
 
@@ -222,7 +222,7 @@ def test_the_next_group_coordinator_goes_on_with_the_transaction() -> None:
 def test_a_group_coordinator_that_is_loading_takes_no_marker() -> None:
     """TXN-11. It would otherwise miss the marker, which comes after the part that it reads."""
     processing = Processing(3)
-    stage = processing.stage
+    harness = processing.harness
     producer = processing.producer()
     processing.commits(producer, 5)
     # Broker 3 does not follow the new leader yet, which therefore has not loaded its groups.
@@ -235,12 +235,12 @@ def test_a_group_coordinator_that_is_loading_takes_no_marker() -> None:
         leader_epoch=1,
         partition_epoch=1,
     )
-    stage.dictate(change, to=[1, 2])
+    harness.commit_metadata(change, to=[1, 2])
     assert processing.ask(end(producer), 4).error_code == 0
     assert processing.state() == "PREPARE_COMMIT"
-    assert stage[2].core.replicas[OFFSETS].log.log_end_offset == 1
-    stage.tell(3)
-    stage.wait(2 * RETRY_MS)
+    assert harness[2].core.replicas[OFFSETS].log.log_end_offset == 1
+    harness.send_metadata(3)
+    harness.wait(2 * RETRY_MS)
     assert processing.state() == "COMPLETE_COMMIT"
     processing.groups = 2
     assert processing.offset(is_stable=True) == 5
@@ -249,15 +249,15 @@ def test_a_group_coordinator_that_is_loading_takes_no_marker() -> None:
 def test_groups_that_cannot_be_loaded_hold_up_no_transaction() -> None:
     """TXN-7. The next coordinator that can read the log finds the marker there."""
     processing = Processing()
-    stage = processing.stage
+    harness = processing.harness
     producer = processing.producer()
     assert processing.commits(producer, 5) == 0
-    stage[1].turn.now_ms, stage[1].turn.wall_ms = stage[1].clock()
+    harness[1].turn.now_ms, harness[1].turn.wall_ms = harness[1].clock()
     invalid = build_batch([Record(b"?", encode_key(OffsetCommitKey("g", "orders", 1)))])
-    stage[1].core.replicas[OFFSETS].log.append_broker_batch(stage[1].turn, invalid, 0)
-    stage[1].run()
+    harness[1].core.replicas[OFFSETS].log.append_broker_batch(harness[1].turn, invalid, 0)
+    harness[1].run()
     processing.lead(1)
-    [shard] = stage[1].core.context.groups.shards.values()
+    [shard] = harness[1].core.context.groups.shards.values()
     assert shard.phase is ShardPhase.FAILED
     assert processing.ask(end(producer), 4).error_code == 0
     assert processing.state() == "COMPLETE_COMMIT"
@@ -267,10 +267,10 @@ def test_groups_that_cannot_be_loaded_hold_up_no_transaction() -> None:
 def test_old_clients_learn_in_another_way_that_the_group_is_loaded(version: int) -> None:
     """KAFKA-7296."""
     processing = Processing(3)
-    stage = processing.stage
+    harness = processing.harness
     producer = processing.producer()
     processing.commits(producer, 5)
-    stage.dictate(
+    harness.commit_metadata(
         r.PartitionChanged(
             topic_id=OFFSETS_ID,
             partition=0,
@@ -282,14 +282,14 @@ def test_old_clients_learn_in_another_way_that_the_group_is_loaded(version: int)
         ),
         to=[2],
     )
-    stage[2].asks(committing(producer, 6), version, 50, 50)
-    stage.wait(LOAD_WAIT_MS, deliver=False)
+    harness[2].send_request(committing(producer, 6), version, 50, 50)
+    harness.wait(LOAD_WAIT_MS, deliver=False)
     expected = (
         ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
         if version >= 2
         else ErrorCode.COORDINATOR_NOT_AVAILABLE
     )
-    assert stage[2].answer().topics[0].partitions[0].error_code == expected
+    assert harness[2].answer().topics[0].partitions[0].error_code == expected
 
 
 @pytest.mark.parametrize("version", versions(25))
@@ -360,29 +360,29 @@ def test_only_the_first_offsets_of_a_transaction_wait_for_its_coordinator() -> N
     processing = Processing(2)
     producer = processing.producer()
     assert processing.commits(producer, 5) == 0
-    stage = processing.stage
-    stage[2].asks(committing(producer, 6), 4, 50, 50)
-    assert not stage.waiting(bus.KafkaRequest)
-    stage.deliver()
-    assert stage[2].answer().topics[0].partitions[0].error_code == 0
+    harness = processing.harness
+    harness[2].send_request(committing(producer, 6), 4, 50, 50)
+    assert not harness.waiting(bus.KafkaRequest)
+    harness.deliver()
+    assert harness[2].answer().topics[0].partitions[0].error_code == 0
 
 
 def test_a_marker_before_the_response_keeps_the_offsets_out() -> None:
     """TXN-6. KAFKA-14884."""
     processing = Processing(2)
-    stage = processing.stage
+    harness = processing.harness
     producer = processing.producer()
     assert processing.ask(adding(producer), 4).error_code == 0
-    stage[2].asks(committing(producer, 5), 4, 50, 50)
-    stage.deliver_one(0)
-    [response] = stage.wires
-    stage.wires.clear()
-    stage[1].asks(end(producer), 4, 60, 60)
+    harness[2].send_request(committing(producer, 5), 4, 50, 50)
+    harness.deliver_one(0)
+    [response] = harness.wires
+    harness.wires.clear()
+    harness[1].send_request(end(producer), 4, 60, 60)
     processing.settle()
-    assert (stage[1].answer().error_code, processing.state()) == (0, "COMPLETE_COMMIT")
-    stage.wires.append(response)
-    stage.deliver()
-    refused = stage[2].answer().topics[0].partitions[0]
+    assert (harness[1].answer().error_code, processing.state()) == (0, "COMPLETE_COMMIT")
+    harness.wires.append(response)
+    harness.deliver()
+    refused = harness[2].answer().topics[0].partitions[0]
     assert refused.error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE
     assert processing.offset(is_stable=True) == -1
 
@@ -390,14 +390,14 @@ def test_a_marker_before_the_response_keeps_the_offsets_out() -> None:
 def test_a_group_coordinator_that_stood_still_commits_nothing() -> None:
     """INV-19. Another broker may coordinate the group by now."""
     processing = Processing(2)
-    stage = processing.stage
+    harness = processing.harness
     producer = processing.producer()
     assert processing.ask(adding(producer), 4).error_code == 0
-    stage[2].asks(committing(producer, 5), 4, 50, 50)
-    stage[2].run(ProcessStalled(60_000))
-    stage.deliver()
-    assert (stage[2].answers(), stage[2].closed) == ([], [50])
-    assert stage[2].core.replicas[OFFSETS].log.log_end_offset == 0
+    harness[2].send_request(committing(producer, 5), 4, 50, 50)
+    harness[2].run(ProcessStalled(60_000))
+    harness.deliver()
+    assert (harness[2].answers(), harness[2].closed) == ([], [50])
+    assert harness[2].core.replicas[OFFSETS].log.log_end_offset == 0
 
 
 def test_what_cannot_be_committed_is_refused() -> None:
@@ -419,18 +419,18 @@ def test_what_cannot_be_committed_is_refused() -> None:
 
 def test_the_first_group_in_a_transaction_creates_the_offsets_topic() -> None:
     transactions = Transactions()
-    stage = transactions.stage
+    harness = transactions.harness
     initialized = transactions.ask(initialize(), 5)
-    stage[1].asks(
+    harness[1].send_request(
         adding(ProducerIdAndEpoch(initialized.producer_id, initialized.producer_epoch)), 4, 50, 50
     )
-    assert stage[1].answers() == []
-    forward = stage[1].heard(bus.Forward)[-1]
+    assert harness[1].answers() == []
+    forward = harness[1].take_messages(bus.Forward)[-1]
     response = CreateTopicsResponse(topics=[CreatableTopicResult(name=OFFSETS_TOPIC)])
-    stage[1].hears(
+    harness[1].receive(
         COORDINATOR, bus.Forwarded(forward.correlation), encode(response, forward.api_version)
     )
-    stage.dictate(
+    harness.commit_metadata(
         r.TopicCreated(OFFSETS_TOPIC, OFFSETS_ID),
         r.PartitionChanged(
             topic_id=OFFSETS_ID,
@@ -442,32 +442,32 @@ def test_the_first_group_in_a_transaction_creates_the_offsets_topic() -> None:
             partition_epoch=0,
         ),
     )
-    stage.wait(1)
-    assert stage[1].answer().error_code == 0
+    harness.wait(1)
+    assert harness[1].answer().error_code == 0
     assert transactions.state() == "ONGOING"
 
 
 def test_a_producer_tries_again_when_the_offsets_topic_is_not_created_in_time() -> None:
     transactions = Transactions()
     producer = transactions.begin()
-    transactions.stage[1].asks(adding(producer), 4)
-    transactions.stage.wait(CREATED_MS + 100)
-    assert transactions.stage[1].answer().error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE
+    transactions.harness[1].send_request(adding(producer), 4)
+    transactions.harness.wait(CREATED_MS + 100)
+    assert transactions.harness[1].answer().error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE
 
 
 def test_a_verification_from_before_the_marker_does_not_count_while_another_one_waits() -> None:
     """TXN-6. Nobody would end the transaction of these offsets."""
     processing = Processing(2)
-    stage = processing.stage
+    harness = processing.harness
     producer = processing.producer()
     processing.ask(adding(producer), 4)
-    stage[2].asks(committing(producer, 5), 4, connection=50)
-    deliver_until(stage, bus.KafkaResponse)
-    [verification] = intercept(stage, bus.KafkaResponse, to=2)
+    harness[2].send_request(committing(producer, 5), 4, connection=50)
+    deliver_until(harness, bus.KafkaResponse)
+    [verification] = intercept(harness, bus.KafkaResponse, to=2)
     processing.ask(end(producer, commits=False), 4)
-    stage[2].asks(committing(producer, 6), 4, connection=51)
-    stage[2].run(verification)
+    harness[2].send_request(committing(producer, 6), 4, connection=51)
+    harness[2].run(verification)
     processing.settle()
-    errors = [response.topics[0].partitions[0].error_code for response in stage[2].answers()]
+    errors = [response.topics[0].partitions[0].error_code for response in harness[2].answers()]
     assert errors == [ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.TRANSACTION_ABORTABLE]
     assert processing.offset(is_stable=True) == -1

@@ -15,10 +15,9 @@ from kcluster.wire.messages.list_offsets import (
     ListOffsetsTopic,
 )
 from kcluster.wire.records.batches import TRANSACTIONAL
-from tests.support.core.broker.markers import marker
-from tests.support.core.broker.stage import (
+from tests.support.core.broker.harness import (
+    BrokerHarness,
     Member,
-    Stage,
     batch,
     fetch,
     fetched,
@@ -26,19 +25,20 @@ from tests.support.core.broker.stage import (
     produced,
     values_of,
 )
+from tests.support.core.broker.markers import marker
 
 NEWEST_FETCH = 12
 
 
-def pair() -> Stage:
+def pair() -> BrokerHarness:
     """A leader and a follower, without a transaction coordinator."""
-    stage = Stage(2, transaction_partition_verification_enable="false")
-    stage.create([1, 2])
-    stage.deliver()
-    return stage
+    harness = BrokerHarness(2, transaction_partition_verification_enable="false")
+    harness.create([1, 2])
+    harness.deliver()
+    return harness
 
 
-def write(stage: Stage, *values: bytes, producer: int, sequence: int = 0) -> None:
+def write(harness: BrokerHarness, *values: bytes, producer: int, sequence: int = 0) -> None:
     data = batch(
         *values,
         producer_id=producer,
@@ -48,9 +48,9 @@ def write(stage: Stage, *values: bytes, producer: int, sequence: int = 0) -> Non
     )
     request = produce(data=data)
     request.transactional_id = "t"
-    stage[1].asks(request, 9)
-    stage.deliver()
-    assert produced(stage[1].answer()).error_code == ErrorCode.NONE
+    harness[1].send_request(request, 9)
+    harness.deliver()
+    assert produced(harness[1].answer()).error_code == ErrorCode.NONE
 
 
 def errors_of(response: Any) -> list[int]:
@@ -62,181 +62,181 @@ def errors_of(response: Any) -> list[int]:
     ]
 
 
-def end(stage: Stage, producer: int, *, commits: bool) -> None:
-    stage[1].asks(marker(producer, commits=commits), 2)
-    stage.deliver()
-    assert errors_of(stage[1].answer()) == [ErrorCode.NONE]
+def end(harness: BrokerHarness, producer: int, *, commits: bool) -> None:
+    harness[1].send_request(marker(producer, commits=commits), 2)
+    harness.deliver()
+    assert errors_of(harness[1].answer()) == [ErrorCode.NONE]
 
 
 def read(member: Member, offset: int = 0, *, isolation: int = READ_COMMITTED, **more: int) -> Any:
     request = fetch(offset, **more)
     request.isolation_level = isolation
-    member.asks(request, NEWEST_FETCH)
+    member.send_request(request, NEWEST_FETCH)
     return fetched(member.answer())
 
 
-def latest(stage: Stage, isolation: int, timestamp: int = -1) -> int:
+def latest(harness: BrokerHarness, isolation: int, timestamp: int = -1) -> int:
     topic = ListOffsetsTopic(
         name="orders", partitions=[ListOffsetsPartition(partition_index=0, timestamp=timestamp)]
     )
-    stage[1].asks(ListOffsetsRequest(isolation_level=isolation, topics=[topic]), 6)
-    offset: int = stage[1].answer().topics[0].partitions[0].offset
+    harness[1].send_request(ListOffsetsRequest(isolation_level=isolation, topics=[topic]), 6)
+    offset: int = harness[1].answer().topics[0].partitions[0].offset
     return offset
 
 
 def test_a_transactional_batch_needs_a_transactional_id_in_the_request() -> None:
-    stage = pair()
+    harness = pair()
     data = batch(b"a", producer_id=7, producer_epoch=0, base_sequence=0, attributes=TRANSACTIONAL)
-    stage[1].asks(produce(data=data), 9)
+    harness[1].send_request(produce(data=data), 9)
     error = ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
-    assert produced(stage[1].answer()).error_code == error
+    assert produced(harness[1].answer()).error_code == error
 
 
 @pytest.mark.parametrize("version", [1, 2])
 def test_a_marker_gets_a_response_when_it_is_committed(version: int) -> None:
-    stage = pair()
-    write(stage, b"a", producer=7)
-    stage[1].asks(marker(7), version)
-    assert stage[1].answers() == []
-    assert stage[1].log.last_stable_offset == 0
-    stage.deliver()
-    assert errors_of(stage[1].answer()) == [ErrorCode.NONE]
-    assert latest(stage, READ_COMMITTED) == 2
+    harness = pair()
+    write(harness, b"a", producer=7)
+    harness[1].send_request(marker(7), version)
+    assert harness[1].answers() == []
+    assert harness[1].log.last_stable_offset == 0
+    harness.deliver()
+    assert errors_of(harness[1].answer()) == [ErrorCode.NONE]
+    assert latest(harness, READ_COMMITTED) == 2
 
 
 def test_a_marker_gets_no_response_when_only_the_record_before_it_is_committed() -> None:
     """TXN-1. The coordinator would never repeat the marker, which may still be lost."""
-    stage = pair()
-    write(stage, b"a", producer=7)
-    stage[1].asks(produce(b"b", acks=0), 9, connection=2)
-    stage.deliver_one(0)
-    stage[1].asks(marker(7), 2)
-    stage.deliver(drop=lambda source, target, message: target == 2)
-    assert stage[1].log.high_watermark == 2
-    assert stage[1].answers() == []
+    harness = pair()
+    write(harness, b"a", producer=7)
+    harness[1].send_request(produce(b"b", acks=0), 9, connection=2)
+    harness.deliver_one(0)
+    harness[1].send_request(marker(7), 2)
+    harness.deliver(drop=lambda source, target, message: target == 2)
+    assert harness[1].log.high_watermark == 2
+    assert harness[1].answers() == []
 
 
 def test_consumers_with_read_committed_read_up_to_an_open_transaction() -> None:
-    stage = pair()
-    stage[1].asks(produce(b"a"), 9)
-    stage.deliver()
-    stage[1].answers()
-    write(stage, b"b", producer=7)
-    part = read(stage[1])
+    harness = pair()
+    harness[1].send_request(produce(b"a"), 9)
+    harness.deliver()
+    harness[1].answers()
+    write(harness, b"b", producer=7)
+    part = read(harness[1])
     assert [record.value for record in values_of(part.records)] == [b"a"]
     assert (part.high_watermark, part.last_stable_offset) == (2, 1)
-    uncommitted_read = read(stage[1], isolation=0)
+    uncommitted_read = read(harness[1], isolation=0)
     assert [record.value for record in values_of(uncommitted_read.records)] == [b"a", b"b"]
     assert uncommitted_read.aborted_transactions is None
-    assert (latest(stage, READ_COMMITTED), latest(stage, 0)) == (1, 2)
-    assert (latest(stage, READ_COMMITTED, 1), latest(stage, 0, 1)) == (0, 0)
+    assert (latest(harness, READ_COMMITTED), latest(harness, 0)) == (1, 2)
+    assert (latest(harness, READ_COMMITTED, 1), latest(harness, 0, 1)) == (0, 0)
 
 
 @pytest.mark.parametrize("id", [1, 2], ids=["leader", "follower"])
 def test_no_fetch_passes_a_transaction_before_its_marker_is_committed(id: int) -> None:
     """TXN-3. A leader serves the repeated fetches on the fast path."""
-    stage = pair()
-    stage[1].asks(produce(b"a", acks=0), 9)
-    write(stage, b"b", producer=7)
-    stage.wait(1000)
+    harness = pair()
+    harness[1].send_request(produce(b"a", acks=0), 9)
+    write(harness, b"b", producer=7)
+    harness.wait(1000)
     for _ in range(3):
-        assert [record.value for record in values_of(read(stage[id]).records)] == [b"a"]
-    stage[1].asks(marker(7), 2, connection=2)
-    stage.deliver(drop=lambda source, target, message: target == 1)
-    assert [record.value for record in values_of(read(stage[id]).records)] == [b"a"]
+        assert [record.value for record in values_of(read(harness[id]).records)] == [b"a"]
+    harness[1].send_request(marker(7), 2, connection=2)
+    harness.deliver(drop=lambda source, target, message: target == 1)
+    assert [record.value for record in values_of(read(harness[id]).records)] == [b"a"]
 
 
 def test_repeated_fetches_list_an_aborted_transaction_that_begins_after_their_offset() -> None:
     """TXN-4."""
-    stage = pair()
-    stage[1].asks(produce(b"a", acks=0), 9)
-    write(stage, b"b", producer=7)
-    end(stage, 7, commits=False)
+    harness = pair()
+    harness[1].send_request(produce(b"a", acks=0), 9)
+    write(harness, b"b", producer=7)
+    end(harness, 7, commits=False)
     for _ in range(3):
-        [aborted] = read(stage[1]).aborted_transactions
+        [aborted] = read(harness[1]).aborted_transactions
         assert (aborted.producer_id, aborted.first_offset) == (7, 1)
 
 
 def test_leader_and_follower_list_the_aborted_transactions() -> None:
-    stage = pair()
-    write(stage, b"a", producer=7)
-    write(stage, b"b", producer=8)
-    end(stage, 7, commits=False)
-    end(stage, 8, commits=True)
-    stage.wait(50)
+    harness = pair()
+    write(harness, b"a", producer=7)
+    write(harness, b"b", producer=8)
+    end(harness, 7, commits=False)
+    end(harness, 8, commits=True)
+    harness.wait(50)
     for id in (1, 2):
-        part = read(stage[id])
+        part = read(harness[id])
         aborted = [
             (transaction.producer_id, transaction.first_offset)
             for transaction in part.aborted_transactions
         ]
         assert aborted == [(7, 0)]
         assert part.last_stable_offset == 4
-        assert read(stage[id], 3).aborted_transactions == []
+        assert read(harness[id], 3).aborted_transactions == []
 
 
 def test_a_fetch_that_waited_lists_the_aborted_transactions_as_well() -> None:
     """TXN-4, KAFKA-5376."""
-    stage = pair()
-    write(stage, b"a", producer=7)
+    harness = pair()
+    write(harness, b"a", producer=7)
     request = fetch(0)
     request.isolation_level = READ_COMMITTED
-    stage[1].asks(request, NEWEST_FETCH, connection=2)
-    assert stage[1].answers() == []
-    stage[1].asks(marker(7, commits=False), 2)
-    stage.deliver()
+    harness[1].send_request(request, NEWEST_FETCH, connection=2)
+    assert harness[1].answers() == []
+    harness[1].send_request(marker(7, commits=False), 2)
+    harness.deliver()
     part = next(
-        fetched(response) for response in stage[1].answers() if hasattr(response, "responses")
+        fetched(response) for response in harness[1].answers() if hasattr(response, "responses")
     )
     assert [transaction.producer_id for transaction in part.aborted_transactions] == [7]
 
 
 def test_each_partition_has_its_own_result() -> None:
-    stage = pair()
-    write(stage, b"a", producer=7)
-    stage[1].asks(marker(7, coordinator_epoch=3, partitions=(5, 0)), 2)
-    stage.deliver()
+    harness = pair()
+    write(harness, b"a", producer=7)
+    harness[1].send_request(marker(7, coordinator_epoch=3, partitions=(5, 0)), 2)
+    harness.deliver()
     unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-    assert errors_of(stage[1].answer()) == [unknown, ErrorCode.NONE]
+    assert errors_of(harness[1].answer()) == [unknown, ErrorCode.NONE]
     for request, error in (
         (marker(7, topic="unknown"), unknown),
         (marker(7, coordinator_epoch=2), ErrorCode.TRANSACTION_COORDINATOR_FENCED),
         (marker(7, epoch=-1, coordinator_epoch=3), ErrorCode.INVALID_PRODUCER_EPOCH),
     ):
-        stage[1].asks(request, 2)
-        assert errors_of(stage[1].answer()) == [error]
-    stage[2].asks(marker(7, coordinator_epoch=3), 2)
-    assert errors_of(stage[2].answer()) == [ErrorCode.NOT_LEADER_OR_FOLLOWER]
+        harness[1].send_request(request, 2)
+        assert errors_of(harness[1].answer()) == [error]
+    harness[2].send_request(marker(7, coordinator_epoch=3), 2)
+    assert errors_of(harness[2].answer()) == [ErrorCode.NOT_LEADER_OR_FOLLOWER]
 
 
 def test_a_marker_that_is_not_committed_in_time_times_out() -> None:
-    stage = pair()
-    write(stage, b"a", producer=7)
-    stage[1].asks(marker(7), 2)
-    stage.wires.clear()
-    stage.wait(30_000, deliver=False)
-    assert errors_of(stage[1].answer()) == [ErrorCode.REQUEST_TIMED_OUT]
+    harness = pair()
+    write(harness, b"a", producer=7)
+    harness[1].send_request(marker(7), 2)
+    harness.wires.clear()
+    harness.wait(30_000, deliver=False)
+    assert errors_of(harness[1].answer()) == [ErrorCode.REQUEST_TIMED_OUT]
 
 
 def test_a_marker_needs_enough_replicas_in_sync() -> None:
-    stage = Stage(2)
-    stage.create([1, 2], isr=[1], min_insync_replicas="2")
-    stage[1].asks(marker(7), 2)
-    assert errors_of(stage[1].answer()) == [ErrorCode.NOT_ENOUGH_REPLICAS]
+    harness = BrokerHarness(2)
+    harness.create([1, 2], isr=[1], min_insync_replicas="2")
+    harness[1].send_request(marker(7), 2)
+    assert errors_of(harness[1].answer()) == [ErrorCode.NOT_ENOUGH_REPLICAS]
 
 
 def test_every_replica_describes_the_open_transactions() -> None:
-    stage = pair()
-    write(stage, b"a", b"b", producer=7)
-    end(stage, 7, commits=True)
-    write(stage, b"c", producer=7, sequence=2)
-    stage[1].asks(marker(8, epoch=4, coordinator_epoch=6), 2)
-    stage.deliver()
-    stage[1].answers()
+    harness = pair()
+    write(harness, b"a", b"b", producer=7)
+    end(harness, 7, commits=True)
+    write(harness, b"c", producer=7, sequence=2)
+    harness[1].send_request(marker(8, epoch=4, coordinator_epoch=6), 2)
+    harness.deliver()
+    harness[1].answers()
     for id in (1, 2):
         topic = TopicRequest(name="orders", partition_indexes=[0])
-        stage[id].asks(DescribeProducersRequest(topics=[topic]), 0)
-        active_producers = stage[id].answer().topics[0].partitions[0].active_producers
+        harness[id].send_request(DescribeProducersRequest(topics=[topic]), 0)
+        active_producers = harness[id].answer().topics[0].partitions[0].active_producers
         assert [
             (
                 p.producer_id,

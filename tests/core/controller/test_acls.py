@@ -11,15 +11,15 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.acl import Operation, Pattern, Permission, Resource
 from kcluster.wire.messages.create_acls import AclCreation, CreateAclsRequest
 from kcluster.wire.messages.delete_acls import DeleteAclsFilter, DeleteAclsRequest
-from tests.support.core.controller.playbook import Playbook
+from tests.support.core.controller.harness import ControllerHarness
 from tests.support.core.controller.topic_requests import forward
 
 
 @pytest.fixture
-def playbook() -> Playbook:
-    playbook = Playbook()
-    playbook.join(1, 2, 3)
-    return playbook
+def controller() -> ControllerHarness:
+    controller = ControllerHarness()
+    controller.join(1, 2, 3)
+    return controller
 
 
 def creation(name: str = "orders", **fields: Any) -> AclCreation:
@@ -35,12 +35,12 @@ def creation(name: str = "orders", **fields: Any) -> AclCreation:
     return AclCreation(**{**values, **fields})
 
 
-def create(playbook: Playbook, *creations: AclCreation) -> list[int]:
-    results = forward(playbook, CreateAclsRequest(creations=list(creations)), 3).results
+def create(controller: ControllerHarness, *creations: AclCreation) -> list[int]:
+    results = forward(controller, CreateAclsRequest(creations=list(creations)), 3).results
     return [result.error_code for result in results]
 
 
-def delete(playbook: Playbook, **fields: Any) -> list[str]:
+def delete(controller: ControllerHarness, **fields: Any) -> list[str]:
     values = {
         "resource_type_filter": Resource.ANY,
         "resource_name_filter": None,
@@ -51,25 +51,25 @@ def delete(playbook: Playbook, **fields: Any) -> list[str]:
         "permission_type": Permission.ANY,
     }
     acl_filter = DeleteAclsFilter(**{**values, **fields})
-    [result] = forward(playbook, DeleteAclsRequest(filters=[acl_filter]), 3).filter_results
+    [result] = forward(controller, DeleteAclsRequest(filters=[acl_filter]), 3).filter_results
     assert result.error_code == 0
     return [acl.resource_name for acl in result.matching_acls]
 
 
-def test_acls_are_created_once_and_deleted_by_a_filter(playbook: Playbook) -> None:
-    assert create(playbook, creation(), creation(), creation("returns")) == [0, 0, 0]
-    assert [acl.name for acl in playbook.image.acls] == ["orders", "returns"]
-    assert delete(playbook, resource_name_filter="orders") == ["orders"]
-    assert delete(playbook) == ["returns"]
-    assert not len(playbook.image.acls)
+def test_acls_are_created_once_and_deleted_by_a_filter(controller: ControllerHarness) -> None:
+    assert create(controller, creation(), creation(), creation("returns")) == [0, 0, 0]
+    assert [acl.name for acl in controller.image.acls] == ["orders", "returns"]
+    assert delete(controller, resource_name_filter="orders") == ["orders"]
+    assert delete(controller) == ["returns"]
+    assert not len(controller.image.acls)
 
 
-def test_acls_survive_a_restart_and_a_snapshot(playbook: Playbook) -> None:
-    create(playbook, creation(), creation("billing", resource_type=Resource.GROUP))
-    acls = set(playbook.image.acls)
+def test_acls_survive_a_restart_and_a_snapshot(controller: ControllerHarness) -> None:
+    create(controller, creation(), creation("billing", resource_type=Resource.GROUP))
+    acls = set(controller.image.acls)
     assert len(acls) == 2
-    assert set(Playbook(disk=playbook.disk, incarnation=2).image.acls) == acls
-    assert set(decode_snapshot(encode_snapshot(playbook.image)).acls) == acls
+    assert set(ControllerHarness(disk=controller.disk, incarnation=2).image.acls) == acls
+    assert set(decode_snapshot(encode_snapshot(controller.image)).acls) == acls
 
 
 @pytest.mark.parametrize(
@@ -88,22 +88,24 @@ def test_acls_survive_a_restart_and_a_snapshot(playbook: Playbook) -> None:
         {"principal": "User:" + "a" * 1000},
     ],
 )
-def test_an_invalid_acl_is_refused_alone(playbook: Playbook, fields: dict[str, Any]) -> None:
-    assert create(playbook, creation(**fields), creation("returns")) == [
+def test_an_invalid_acl_is_refused_alone(
+    controller: ControllerHarness, fields: dict[str, Any]
+) -> None:
+    assert create(controller, creation(**fields), creation("returns")) == [
         ErrorCode.INVALID_REQUEST,
         0,
     ]
-    assert [acl.name for acl in playbook.image.acls] == ["returns"]
+    assert [acl.name for acl in controller.image.acls] == ["returns"]
 
 
 def test_no_more_acls_are_kept_than_the_bound(
-    playbook: Playbook, monkeypatch: pytest.MonkeyPatch
+    controller: ControllerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from kcluster.basics.limits import LIMITS
     from kcluster.core.controller.apis import create_acls
 
     monkeypatch.setattr(create_acls, "LIMITS", type(LIMITS)(acls=2))
-    assert create(playbook, *map(creation, "abcb")) == [0, 0, ErrorCode.INVALID_REQUEST, 0]
+    assert create(controller, *map(creation, "abcb")) == [0, 0, ErrorCode.INVALID_REQUEST, 0]
 
 
 MALFORMED_SUBNETS = [
@@ -114,13 +116,13 @@ MALFORMED_SUBNETS = [
 
 @pytest.mark.parametrize(("release", "is_refused"), [("", True), ("4.4", True), ("4.3", False)])
 def test_malformed_subnets_are_refused_from_kafka_4_4(release: str, is_refused: bool) -> None:
-    playbook = Playbook(like_kafka=release)
-    playbook.join(1, 2, 3)
+    controller = ControllerHarness(like_kafka=release)
+    controller.join(1, 2, 3)
     for host in MALFORMED_SUBNETS:
         expected = ErrorCode.INVALID_REQUEST if is_refused else 0
-        assert create(playbook, creation(host=host)) == [expected], host
+        assert create(controller, creation(host=host)) == [expected], host
     for host in ("10.1.2.3/8", "2001:db8::/32", "localhost", ""):
-        assert create(playbook, creation(host=host)) == [0], host
-    acls = set(playbook.image.acls)
-    assert set(Playbook(disk=playbook.disk, incarnation=2).image.acls) == acls
-    assert len(delete(playbook)) == len(acls)
+        assert create(controller, creation(host=host)) == [0], host
+    acls = set(controller.image.acls)
+    assert set(ControllerHarness(disk=controller.disk, incarnation=2).image.acls) == acls
+    assert len(delete(controller)) == len(acls)

@@ -17,7 +17,7 @@ from kcluster.wire.messages import elect_leaders as el
 from kcluster.wire.messages import unregister_broker as ub
 from kcluster.wire.messages import update_features as uf
 from kcluster.wire.messages.describe_quorum_request import PartitionData, TopicData
-from tests.support.core.controller.playbook import Playbook, only
+from tests.support.core.controller.harness import ControllerHarness, only
 from tests.support.core.controller.topic_requests import create, forward, topic
 
 PREFERRED = 0
@@ -25,18 +25,18 @@ UNCLEAN = 1
 
 
 @pytest.fixture
-def playbook() -> Playbook:
-    playbook = Playbook()
-    playbook.join(1, 2, 3)
-    playbook.make_topic("t", [1, 2, 3], [2, 3, 1])
-    return playbook
+def controller() -> ControllerHarness:
+    controller = ControllerHarness()
+    controller.join(1, 2, 3)
+    controller.make_topic("t", [1, 2, 3], [2, 3, 1])
+    return controller
 
 
 # --- ElectLeaders -----------------------------------------------------------------------------
 
 
 def elect(
-    playbook: Playbook,
+    controller: ControllerHarness,
     kind: int,
     partitions_by_topic: list[tuple[str, list[int]]] | None,
     version: int = 2,
@@ -48,7 +48,7 @@ def elect(
             for name, indexes in partitions_by_topic
         ]
     request = el.ElectLeadersRequest(election_type=kind, topic_partitions=topics)
-    response = forward(playbook, request, version)
+    response = forward(controller, request, version)
     assert response.error_code == 0
     return {
         (topic.topic, part.partition_id): part.error_code
@@ -57,150 +57,168 @@ def elect(
     }
 
 
-def lose_and_regain(playbook: Playbook, id: int) -> None:
+def lose_and_regain(controller: ControllerHarness, id: int) -> None:
     """The broker fails and returns, and the leaders add it to their ISRs again."""
-    playbook.die(id)
-    playbook.join(id)
+    controller.die(id)
+    controller.join(id)
     for index in (0, 1):
-        state = playbook.partition("t", index)
-        outcome = playbook.alter(state.leader, sorted({*state.isr, id}), "t", index)
+        state = controller.partition("t", index)
+        outcome = controller.alter(state.leader, sorted({*state.isr, id}), "t", index)
         assert outcome.error == 0
 
 
 @pytest.mark.parametrize("version", range(3))
-def test_a_preferred_leader_gets_its_partition_back(playbook: Playbook, version: int) -> None:
-    lose_and_regain(playbook, 1)
-    before = playbook.partition("t", 0)
+def test_a_preferred_leader_gets_its_partition_back(
+    controller: ControllerHarness, version: int
+) -> None:
+    lose_and_regain(controller, 1)
+    before = controller.partition("t", 0)
     assert before.leader == 2
-    assert elect(playbook, PREFERRED, [("t", [0])], version) == {("t", 0): 0}
-    after = playbook.partition("t", 0)
+    assert elect(controller, PREFERRED, [("t", [0])], version) == {("t", 0): 0}
+    after = controller.partition("t", 0)
     assert (after.leader, after.leader_epoch) == (1, before.leader_epoch + 1)
 
 
-def test_a_partition_with_its_preferred_leader_needs_no_election(playbook: Playbook) -> None:
+def test_a_partition_with_its_preferred_leader_needs_no_election(
+    controller: ControllerHarness,
+) -> None:
     needless = ErrorCode.ELECTION_NOT_NEEDED
-    assert elect(playbook, PREFERRED, [("t", [0])]) == {("t", 0): needless}
-    assert elect(playbook, UNCLEAN, [("t", [0])]) == {("t", 0): needless}
+    assert elect(controller, PREFERRED, [("t", [0])]) == {("t", 0): needless}
+    assert elect(controller, UNCLEAN, [("t", [0])]) == {("t", 0): needless}
 
 
 def test_null_means_all_partitions_and_only_needed_elections_are_returned(
-    playbook: Playbook,
+    controller: ControllerHarness,
 ) -> None:
-    assert elect(playbook, PREFERRED, None) == {}
-    lose_and_regain(playbook, 1)
-    assert elect(playbook, PREFERRED, None) == {("t", 0): 0}
+    assert elect(controller, PREFERRED, None) == {}
+    lose_and_regain(controller, 1)
+    assert elect(controller, PREFERRED, None) == {("t", 0): 0}
 
 
-def test_a_preferred_leader_that_is_not_in_sync_is_not_elected(playbook: Playbook) -> None:
+def test_a_preferred_leader_that_is_not_in_sync_is_not_elected(
+    controller: ControllerHarness,
+) -> None:
     """Broker 1 is running again, but may lack committed records (INV-12)."""
-    playbook.die(1)
-    playbook.join(1)
-    before = playbook.partition("t", 0)
-    assert playbook.image.is_alive(1)
+    controller.die(1)
+    controller.join(1)
+    before = controller.partition("t", 0)
+    assert controller.image.is_alive(1)
     assert (before.leader, before.isr) == (2, [2, 3])
     missing = ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE
-    assert elect(playbook, PREFERRED, None) == {("t", 0): missing}
-    assert playbook.partition("t", 0) == before
+    assert elect(controller, PREFERRED, None) == {("t", 0): missing}
+    assert controller.partition("t", 0) == before
 
 
-def test_a_preferred_leader_that_is_not_running_is_not_elected(playbook: Playbook) -> None:
-    playbook.die(1)
+def test_a_preferred_leader_that_is_not_running_is_not_elected(
+    controller: ControllerHarness,
+) -> None:
+    controller.die(1)
     missing = ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE
-    assert elect(playbook, PREFERRED, None) == {("t", 0): missing}
-    assert playbook.partition("t", 0).leader == 2
+    assert elect(controller, PREFERRED, None) == {("t", 0): missing}
+    assert controller.partition("t", 0).leader == 2
 
 
 def test_an_unclean_election_takes_a_running_replica_and_warns_of_missing_records(
-    playbook: Playbook,
+    controller: ControllerHarness,
 ) -> None:
-    playbook.make_topic("u", [2, 3])
-    playbook.alter(2, [2], "u")
-    playbook.die(2)
-    assert playbook.partition("u").leader == -1
-    assert elect(playbook, PREFERRED, [("u", [0])]) == {
+    controller.make_topic("u", [2, 3])
+    controller.alter(2, [2], "u")
+    controller.die(2)
+    assert controller.partition("u").leader == -1
+    assert elect(controller, PREFERRED, [("u", [0])]) == {
         ("u", 0): ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE
     }
-    assert elect(playbook, UNCLEAN, [("u", [0])]) == {("u", 0): 0}
-    state = playbook.partition("u")
+    assert elect(controller, UNCLEAN, [("u", [0])]) == {("u", 0): 0}
+    state = controller.partition("u")
     assert (state.leader, state.isr, state.recovering) == (3, [3], True)
 
 
-def test_an_unclean_election_prefers_eligible_replicas(playbook: Playbook) -> None:
+def test_an_unclean_election_prefers_eligible_replicas(controller: ControllerHarness) -> None:
     """Brokers 2 and 3 can lead as soon as the start ends, and only broker 3 has all records."""
-    playbook.make_topic("u", [2, 3], configs={"min.insync.replicas": "1"})
-    playbook.die(2)
-    playbook.die(3)
-    assert playbook.partition("u").elr == [3]
-    again = Playbook(disk=playbook.disk, incarnation=2, unclean_leader_election_enable="true")
-    again.incarnations = dict(playbook.incarnations)
+    controller.make_topic("u", [2, 3], configs={"min.insync.replicas": "1"})
+    controller.die(2)
+    controller.die(3)
+    assert controller.partition("u").elr == [3]
+    again = ControllerHarness(
+        disk=controller.disk, incarnation=2, unclean_leader_election_enable="true"
+    )
+    again.incarnations = dict(controller.incarnations)
     again.join(2, 3, 1)
     state = again.partition("u")
     assert (state.leader, state.recovering) == (3, False)
 
 
-def test_no_leader_is_elected_when_no_replica_is_running(playbook: Playbook) -> None:
-    playbook.make_topic("u", [3])
-    playbook.die(3)
+def test_no_leader_is_elected_when_no_replica_is_running(controller: ControllerHarness) -> None:
+    controller.make_topic("u", [3])
+    controller.die(3)
     none = ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE
-    assert elect(playbook, UNCLEAN, [("u", [0])]) == {("u", 0): none}
+    assert elect(controller, UNCLEAN, [("u", [0])]) == {("u", 0): none}
 
 
-def test_unknown_partitions_and_kinds_of_election_are_refused(playbook: Playbook) -> None:
+def test_unknown_partitions_and_kinds_of_election_are_refused(
+    controller: ControllerHarness,
+) -> None:
     unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-    assert elect(playbook, PREFERRED, [("t", [7]), ("gone", [0])]) == {
+    assert elect(controller, PREFERRED, [("t", [7]), ("gone", [0])]) == {
         ("t", 7): unknown,
         ("gone", 0): unknown,
     }
-    response = forward(playbook, el.ElectLeadersRequest(election_type=2, topic_partitions=None), 2)
+    response = forward(
+        controller, el.ElectLeadersRequest(election_type=2, topic_partitions=None), 2
+    )
     assert response.error_code == ErrorCode.INVALID_REQUEST
 
 
-def test_an_election_of_an_unknown_kind_moves_no_leader(playbook: Playbook) -> None:
-    lose_and_regain(playbook, 1)
+def test_an_election_of_an_unknown_kind_moves_no_leader(controller: ControllerHarness) -> None:
+    lose_and_regain(controller, 1)
     topics = [el.TopicPartitions(topic="t", partitions=[0])]
     request = el.ElectLeadersRequest(election_type=2, topic_partitions=topics)
-    assert forward(playbook, request, 2).error_code == ErrorCode.INVALID_REQUEST
-    assert playbook.partition("t", 0).leader == 2
+    assert forward(controller, request, 2).error_code == ErrorCode.INVALID_REQUEST
+    assert controller.partition("t", 0).leader == 2
 
 
-def test_a_stopping_cluster_elects_no_leaders(playbook: Playbook) -> None:
-    lose_and_regain(playbook, 1)
-    playbook.receive(SUPERVISOR, bus.Freeze())
-    start = len(playbook.sent)
+def test_a_stopping_cluster_elects_no_leaders(controller: ControllerHarness) -> None:
+    lose_and_regain(controller, 1)
+    controller.receive(SUPERVISOR, bus.Freeze())
+    start = len(controller.sent)
     request = el.ElectLeadersRequest(topic_partitions=None)
-    playbook.receive(1, bus.Forward(3, request.KEY, 2, "test", 1000), payload=[encode(request, 2)])
-    playbook.pass_time(FORWARD_WAIT_MS)
-    forwarded = only(playbook.sent[start:], bus.Forwarded)
+    controller.receive(
+        1, bus.Forward(3, request.KEY, 2, "test", 1000), payload=[encode(request, 2)]
+    )
+    controller.pass_time(FORWARD_WAIT_MS)
+    forwarded = only(controller.sent[start:], bus.Forwarded)
     assert forwarded.error == ErrorCode.OPERATION_NOT_ATTEMPTED
-    assert playbook.partition("t", 0).leader == 2
+    assert controller.partition("t", 0).leader == 2
 
 
 # --- DescribeQuorum ---------------------------------------------------------------------------
 
 
-def quorum(playbook: Playbook, topic: str = "__cluster_metadata", version: int = 2) -> Any:
+def quorum(
+    controller: ControllerHarness, topic: str = "__cluster_metadata", version: int = 2
+) -> Any:
     request_topics = [TopicData(topic_name=topic, partitions=[PartitionData(partition_index=0)])]
-    response = forward(playbook, dq.DescribeQuorumRequest(topics=request_topics), version)
+    response = forward(controller, dq.DescribeQuorumRequest(topics=request_topics), version)
     assert response.error_code == 0
     return response
 
 
 @pytest.mark.parametrize("version", range(3))
 def test_the_coordinator_is_a_quorum_of_one_and_brokers_observe_it(
-    playbook: Playbook, version: int
+    controller: ControllerHarness, version: int
 ) -> None:
-    playbook.heartbeats()
-    playbook.now_ms += 700
-    playbook.heartbeat(2, offset=3)
-    response = quorum(playbook, version=version)
+    controller.heartbeats()
+    controller.now_ms += 700
+    controller.heartbeat(2, offset=3)
+    response = quorum(controller, version=version)
     [part] = response.topics[0].partitions
-    end = playbook.core.log.committed_offset
+    end = controller.core.log.committed_offset
     assert (part.leader_id, part.leader_epoch, part.high_watermark) == (0, 1, end)
     assert [(v.replica_id, v.log_end_offset) for v in part.current_voters] == [(0, end)]
     ends = [(o.replica_id, o.log_end_offset) for o in part.observers]
     assert ends == [(1, end), (2, 3), (3, end)]
     if version >= 1:
-        wall_ms = playbook.clock()[1]
+        wall_ms = controller.clock()[1]
         heard = [o.last_fetch_timestamp - wall_ms for o in part.observers]
         assert heard == [-700, 0, -700]
         caught_up = [o.last_caught_up_timestamp - wall_ms for o in part.observers]
@@ -209,27 +227,31 @@ def test_the_coordinator_is_a_quorum_of_one_and_brokers_observe_it(
         assert [(node.node_id, node.listeners) for node in response.nodes] == [(0, [])]
 
 
-def test_other_topics_have_no_quorum(playbook: Playbook) -> None:
-    [part] = quorum(playbook, "t").topics[0].partitions
+def test_other_topics_have_no_quorum(controller: ControllerHarness) -> None:
+    [part] = quorum(controller, "t").topics[0].partitions
     assert part.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
 # --- UpdateFeatures ---------------------------------------------------------------------------
 
 
-def update(playbook: Playbook, name: str, level: int, version: int = 1, **fields: Any) -> Any:
+def update(
+    controller: ControllerHarness, name: str, level: int, version: int = 1, **fields: Any
+) -> Any:
     dry_run = fields.pop("validate_only", False)
     key = uf.FeatureUpdateKey(feature=name, max_version_level=level, **fields)
     request = uf.UpdateFeaturesRequest(feature_updates=[key], validate_only=dry_run)
-    return forward(playbook, request, version)
+    return forward(controller, request, version)
 
 
 @pytest.mark.parametrize("version", range(3))
-def test_a_feature_that_kcluster_lacks_is_refused(playbook: Playbook, version: int) -> None:
-    response = update(playbook, "metadata.version", 20, version)
+def test_a_feature_that_kcluster_lacks_is_refused(
+    controller: ControllerHarness, version: int
+) -> None:
+    response = update(controller, "metadata.version", 20, version)
     assert response.error_code == ErrorCode.INVALID_UPDATE_VERSION
     assert "metadata.version" in response.error_message
-    assert not playbook.image.features
+    assert not controller.image.features
 
 
 @pytest.mark.parametrize(
@@ -237,106 +259,110 @@ def test_a_feature_that_kcluster_lacks_is_refused(playbook: Playbook, version: i
     [(0, {"allow_downgrade": True}), (1, {"upgrade_type": 2}), (2, {"upgrade_type": 3})],
 )
 def test_a_level_falls_only_when_the_request_allows_it(
-    playbook: Playbook, version: int, allowed: dict[str, Any]
+    controller: ControllerHarness, version: int, allowed: dict[str, Any]
 ) -> None:
     name = features.SHARE_VERSION
-    assert update(playbook, name, 0, version).error_code == ErrorCode.INVALID_UPDATE_VERSION
-    assert update(playbook, name, 0, version, **allowed).error_code == 0
-    assert playbook.image.features == {name: 0}
-    assert [(r.feature, r.error_code) for r in update(playbook, name, 1).results] == [(name, 0)]
-    assert playbook.image.features == {name: 1}
+    assert update(controller, name, 0, version).error_code == ErrorCode.INVALID_UPDATE_VERSION
+    assert update(controller, name, 0, version, **allowed).error_code == 0
+    assert controller.image.features == {name: 0}
+    assert [(r.feature, r.error_code) for r in update(controller, name, 1).results] == [(name, 0)]
+    assert controller.image.features == {name: 1}
 
 
-def test_a_dry_run_and_what_is_out_of_range_change_nothing(playbook: Playbook) -> None:
+def test_a_dry_run_and_what_is_out_of_range_change_nothing(controller: ControllerHarness) -> None:
     name = features.SHARE_VERSION
-    assert update(playbook, name, 0, upgrade_type=2, validate_only=True).error_code == 0
-    assert update(playbook, name, 4).error_code == ErrorCode.INVALID_UPDATE_VERSION
-    assert update(playbook, name, 1, upgrade_type=0).error_code == ErrorCode.INVALID_REQUEST
-    assert playbook.image.features == {}
+    assert update(controller, name, 0, upgrade_type=2, validate_only=True).error_code == 0
+    assert update(controller, name, 4).error_code == ErrorCode.INVALID_UPDATE_VERSION
+    assert update(controller, name, 1, upgrade_type=0).error_code == ErrorCode.INVALID_REQUEST
+    assert controller.image.features == {}
 
 
-def test_the_protocol_of_transactions_can_be_chosen(playbook: Playbook) -> None:
+def test_the_protocol_of_transactions_can_be_chosen(controller: ControllerHarness) -> None:
     """Also in a cluster of an earlier release, whose metadata does not mention it."""
     name = "transaction.version"
-    assert features.feature_levels(playbook.image.features, None)[name] == 2
-    assert update(playbook, name, 1).error_code == ErrorCode.INVALID_UPDATE_VERSION
-    assert update(playbook, name, 0, upgrade_type=3).error_code == ErrorCode.INVALID_UPDATE_VERSION
+    assert features.feature_levels(controller.image.features, None)[name] == 2
+    assert update(controller, name, 1).error_code == ErrorCode.INVALID_UPDATE_VERSION
+    assert (
+        update(controller, name, 0, upgrade_type=3).error_code == ErrorCode.INVALID_UPDATE_VERSION
+    )
     for level, kind in ((1, 2), (2, 1)):
-        assert update(playbook, name, level, upgrade_type=kind).error_code == 0
-        assert features.feature_levels(playbook.image.features, None)[name] == level
+        assert update(controller, name, level, upgrade_type=kind).error_code == 0
+        assert features.feature_levels(controller.image.features, None)[name] == level
 
 
-def test_share_groups_can_be_turned_off_and_on(playbook: Playbook) -> None:
+def test_share_groups_can_be_turned_off_and_on(controller: ControllerHarness) -> None:
     name = features.SHARE_VERSION
-    assert features.feature_levels(playbook.image.features, None)[name] == 2
-    assert update(playbook, name, 0).error_code == ErrorCode.INVALID_UPDATE_VERSION
-    assert update(playbook, name, 3).error_code == ErrorCode.INVALID_UPDATE_VERSION
+    assert features.feature_levels(controller.image.features, None)[name] == 2
+    assert update(controller, name, 0).error_code == ErrorCode.INVALID_UPDATE_VERSION
+    assert update(controller, name, 3).error_code == ErrorCode.INVALID_UPDATE_VERSION
     for level, kind in ((0, 2), (1, 1), (2, 1)):
-        assert update(playbook, name, level, upgrade_type=kind).error_code == 0
-        assert features.feature_levels(playbook.image.features, None)[name] == level
+        assert update(controller, name, level, upgrade_type=kind).error_code == 0
+        assert features.feature_levels(controller.image.features, None)[name] == level
 
 
 # --- UnregisterBroker -------------------------------------------------------------------------
 
 
-def unregister(playbook: Playbook, id: int) -> int:
-    return int(forward(playbook, ub.UnregisterBrokerRequest(broker_id=id), 0).error_code)
+def unregister(controller: ControllerHarness, id: int) -> int:
+    return int(forward(controller, ub.UnregisterBrokerRequest(broker_id=id), 0).error_code)
 
 
 def test_a_stopped_broker_without_replicas_is_unregistered_and_may_return(
-    playbook: Playbook,
+    controller: ControllerHarness,
 ) -> None:
-    playbook.join(4)
-    playbook.die(4)
-    assert unregister(playbook, 4) == 0
-    assert 4 not in playbook.image.brokers
-    reloaded = Playbook(disk=playbook.disk, incarnation=2)
+    controller.join(4)
+    controller.die(4)
+    assert unregister(controller, 4) == 0
+    assert 4 not in controller.image.brokers
+    reloaded = ControllerHarness(disk=controller.disk, incarnation=2)
     assert sorted(reloaded.image.brokers) == [1, 2, 3]
-    playbook.join(4)
-    assert playbook.image.is_alive(4)
+    controller.join(4)
+    assert controller.image.is_alive(4)
 
 
 def test_after_an_unregistration_a_start_waits_for_exactly_the_other_brokers() -> None:
     """A start that ends early may elect a leader before the replica with all records is back."""
-    playbook = Playbook()
-    playbook.join(1)
-    playbook.register(3)
-    killed = bus.ProcessState(3, playbook.incarnations[3], "ipc://x", 1, "killed")
-    playbook.receive(SUPERVISOR, bus.Announce([killed]))
-    assert unregister(playbook, 3) == 0
-    playbook.heartbeat(1)
-    assert playbook.core.partitions.is_starting
-    playbook.join(2)
-    assert not playbook.core.partitions.is_starting
+    controller = ControllerHarness()
+    controller.join(1)
+    controller.register(3)
+    killed = bus.ProcessState(3, controller.incarnations[3], "ipc://x", 1, "killed")
+    controller.receive(SUPERVISOR, bus.Announce([killed]))
+    assert unregister(controller, 3) == 0
+    controller.heartbeat(1)
+    assert controller.core.partitions.is_starting
+    controller.join(2)
+    assert not controller.core.partitions.is_starting
 
 
 def test_the_default_replication_factor_does_not_count_an_unregistered_broker() -> None:
-    playbook = Playbook()
-    playbook.join(1, 2, 3)
-    playbook.die(3)
-    assert unregister(playbook, 3) == 0
-    (result,) = create(playbook, topic("new"))
+    controller = ControllerHarness()
+    controller.join(1, 2, 3)
+    controller.die(3)
+    assert unregister(controller, 3) == 0
+    (result,) = create(controller, topic("new"))
     assert (result.error_code, result.replication_factor) == (0, 2)
 
 
-def test_messages_of_an_unregistered_broker_have_an_unknown_epoch(playbook: Playbook) -> None:
-    playbook.join(4)
-    playbook.pass_time(playbook.core.brokers.session_timeout_ms - 1)
-    playbook.heartbeats(1, 2, 3)
-    playbook.pass_time(2)
-    assert not playbook.image.is_alive(4)
-    assert unregister(playbook, 4) == 0
+def test_messages_of_an_unregistered_broker_have_an_unknown_epoch(
+    controller: ControllerHarness,
+) -> None:
+    controller.join(4)
+    controller.pass_time(controller.core.brokers.session_timeout_ms - 1)
+    controller.heartbeats(1, 2, 3)
+    controller.pass_time(2)
+    assert not controller.image.is_alive(4)
+    assert unregister(controller, 4) == 0
     [reply] = [
-        s.message for s in playbook.heartbeat(4) if isinstance(s.message, bus.HeartbeatReply)
+        s.message for s in controller.heartbeat(4) if isinstance(s.message, bus.HeartbeatReply)
     ]
     assert reply.unknown_epoch
 
 
 def test_brokers_that_run_have_replicas_or_are_unknown_are_not_unregistered(
-    playbook: Playbook,
+    controller: ControllerHarness,
 ) -> None:
-    assert unregister(playbook, 1) == ErrorCode.INVALID_REQUEST
-    playbook.die(3)
-    assert unregister(playbook, 3) == ErrorCode.INVALID_REQUEST
-    assert unregister(playbook, 9) == ErrorCode.BROKER_ID_NOT_REGISTERED
-    assert sorted(playbook.image.brokers) == [1, 2, 3]
+    assert unregister(controller, 1) == ErrorCode.INVALID_REQUEST
+    controller.die(3)
+    assert unregister(controller, 3) == ErrorCode.INVALID_REQUEST
+    assert unregister(controller, 9) == ErrorCode.BROKER_ID_NOT_REGISTERED
+    assert sorted(controller.image.brokers) == [1, 2, 3]

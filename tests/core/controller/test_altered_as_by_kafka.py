@@ -13,7 +13,7 @@ import pytest
 
 from kcluster.core.metadata.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE
 from tests.support.core.controller.config_requests import SET, change
-from tests.support.core.controller.playbook import Playbook
+from tests.support.core.controller.harness import ControllerHarness
 
 RESOURCES = {
     "topic": (TOPIC_RESOURCE, "t"),
@@ -46,25 +46,25 @@ OTHERWISE = {
 
 
 @pytest.fixture(scope="module")
-def playbook() -> Playbook:
-    playbook = Playbook()
-    playbook.join(1, 2, 3)
-    playbook.make_topic("t", [1, 2, 3])
-    return playbook
+def controller() -> ControllerHarness:
+    controller = ControllerHarness()
+    controller.join(1, 2, 3)
+    controller.make_topic("t", [1, 2, 3])
+    return controller
 
 
 @pytest.mark.parametrize(
     "answer", ANSWERS, ids=lambda answer: f"{answer['resource']} {answer['name']}={answer['value']}"
 )
 def test_a_change_gets_the_same_response_as_from_kafka(
-    playbook: Playbook, answer: dict[str, Any]
+    controller: ControllerHarness, answer: dict[str, Any]
 ) -> None:
     resource, name = RESOURCES[answer["resource"]]
     key = answer["name"]
     value = answer["value"]
-    response = change(playbook, (key, SET, value), resource=resource, name=name)
-    stored_value = playbook.image.config_overrides(resource, name).get(key)
-    change(playbook, (key, 1, None), resource=resource, name=name)
+    response = change(controller, (key, SET, value), resource=resource, name=name)
+    stored_value = controller.image.config_overrides(resource, name).get(key)
+    change(controller, (key, 1, None), resource=resource, name=name)
     if (key, value) in OTHERWISE:
         part = OTHERWISE[key, value]
         assert (response.error_code == 0) == (not part)
@@ -96,11 +96,13 @@ NEEDS_A_BROKER = "Cannot update these configs at default cluster level, broker i
     ],
 )
 def test_settings_of_security_need_a_listener_or_a_broker(
-    playbook: Playbook, key: str, value: str, of_one: str, of_all: str
+    controller: ControllerHarness, key: str, value: str, of_one: str, of_all: str
 ) -> None:
     """The responses are those of Apache Kafka 4.4.0."""
     for name, refusal in (("1", of_one), ("", of_all)):
-        response = change(playbook, (key, SET, value), resource=BROKER_RESOURCE, name=name)
+        response = change(controller, (key, SET, value), resource=BROKER_RESOURCE, name=name)
         expected_error = (42, f"{refusal}: [{key}]") if refusal else (0, None)
         assert (response.error_code, response.error_message) == expected_error
-        assert not change(playbook, (key, 1, None), resource=BROKER_RESOURCE, name=name).error_code
+        assert not change(
+            controller, (key, 1, None), resource=BROKER_RESOURCE, name=name
+        ).error_code

@@ -10,22 +10,24 @@ from kcluster.core.controller.controller import START_WAIT_MS
 from kcluster.core.controller.log_comparison import LOGS_WAIT_MS
 from kcluster.core.traces import ControllerCause, Elected, IsrShrunk, LogBehind
 from kcluster.wire.bus import servers as bus
-from tests.support.core.controller.playbook import Playbook, messages, only
+from tests.support.core.controller.harness import ControllerHarness, messages, only
 
 Position = tuple[int, int] | tuple[int, int, int]
 """The last leader epoch and the end of a log, and perhaps its start."""
 
 
-def running(min_isr: int = 2, configs: dict[str, str] | None = None) -> Playbook:
-    playbook = Playbook()
-    playbook.join(1, 2, 3)
+def running(min_isr: int = 2, configs: dict[str, str] | None = None) -> ControllerHarness:
+    controller = ControllerHarness()
+    controller.join(1, 2, 3)
     configs = {"min.insync.replicas": str(min_isr), **(configs or {})}
-    playbook.make_topic("t", [1, 2, 3], configs=configs)
-    playbook.heartbeats()
-    return playbook
+    controller.make_topic("t", [1, 2, 3], configs=configs)
+    controller.heartbeats()
+    return controller
 
 
-def announce(playbook: Playbook, *, starting: list[int], running: tuple[int, ...] = ()) -> None:
+def announce(
+    controller: ControllerHarness, *, starting: list[int], running: tuple[int, ...] = ()
+) -> None:
     """Tell the controller which brokers start or run. The others are down."""
     states = []
     for id in (1, 2, 3):
@@ -35,27 +37,32 @@ def announce(playbook: Playbook, *, starting: list[int], running: tuple[int, ...
             states.append(
                 bus.ProcessState(id, 1, "ipc://x", 1, "running" if id in running else "killed")
             )
-    playbook.receive(SUPERVISOR, bus.Announce(states))
+    controller.receive(SUPERVISOR, bus.Announce(states))
 
 
-def restarted_controller(playbook: Playbook) -> Playbook:
-    again = Playbook(disk=playbook.disk, incarnation=2)
-    again.epochs = dict(playbook.epochs)
-    again.incarnations = dict(playbook.incarnations)
+def restarted_controller(controller: ControllerHarness) -> ControllerHarness:
+    again = ControllerHarness(disk=controller.disk, incarnation=2)
+    again.epochs = dict(controller.epochs)
+    again.incarnations = dict(controller.incarnations)
     return again
 
 
 def register(
-    playbook: Playbook, id: int, position: Position, *, incarnation: int = 2, **options: object
+    controller: ControllerHarness,
+    id: int,
+    position: Position,
+    *,
+    incarnation: int = 2,
+    **options: object,
 ) -> list[bus.Message]:
     epoch, end, *start = position
-    log = bus.LogEnd(playbook.partition().topic_id, 0, epoch, end, log_start_offset=sum(start))
-    sent = playbook.register(id, incarnation, logs=[log], **options)
-    return messages(sent + playbook.heartbeat(id), id)
+    log = bus.LogEnd(controller.partition().topic_id, 0, epoch, end, log_start_offset=sum(start))
+    sent = controller.register(id, incarnation, logs=[log], **options)
+    return messages(sent + controller.heartbeat(id), id)
 
 
-def roles(playbook: Playbook) -> tuple[int, list[int], list[int]]:
-    state = playbook.partition()
+def roles(controller: ControllerHarness) -> tuple[int, list[int], list[int]]:
+    state = controller.partition()
     return state.leader, state.isr, state.elr
 
 
@@ -76,114 +83,114 @@ def roles(playbook: Playbook) -> tuple[int, list[int], list[int]]:
 def test_a_start_keeps_only_the_logs_that_must_be_complete_in_the_isr(
     min_isr: int, logs: list[Position], isr: list[int]
 ) -> None:
-    playbook = restarted_controller(running(min_isr))
-    announce(playbook, starting=[1, 2, 3])
+    controller = restarted_controller(running(min_isr))
+    announce(controller, starting=[1, 2, 3])
     for id, position in enumerate(logs, start=1):
-        register(playbook, id, position, restart="crash")
-    assert roles(playbook) == (isr[0], isr, [])
-    assert not playbook.partition().recovering
-    assert {trace.broker_id for trace in playbook.traced(LogBehind)} == {1, 2, 3} - set(isr)
+        register(controller, id, position, restart="crash")
+    assert roles(controller) == (isr[0], isr, [])
+    assert not controller.partition().recovering
+    assert {trace.broker_id for trace in controller.traced(LogBehind)} == {1, 2, 3} - set(isr)
 
 
 def test_an_election_waits_for_a_broker_that_takes_long_to_start() -> None:
-    playbook = restarted_controller(running())
-    announce(playbook, starting=[1, 2])
-    register(playbook, 1, (0, 5))
-    playbook.live(LOGS_WAIT_MS - 1000, [1])
-    assert roles(playbook) == (-1, [1, 2, 3], [])
-    register(playbook, 2, (0, 10))
-    assert roles(playbook) == (2, [2], [3])
+    controller = restarted_controller(running())
+    announce(controller, starting=[1, 2])
+    register(controller, 1, (0, 5))
+    controller.live(LOGS_WAIT_MS - 1000, [1])
+    assert roles(controller) == (-1, [1, 2, 3], [])
+    register(controller, 2, (0, 10))
+    assert roles(controller) == (2, [2], [3])
 
 
 def test_an_election_stops_waiting_when_the_time_is_up_or_the_broker_has_ended() -> None:
     for has_ended in (False, True):
-        playbook = restarted_controller(running())
-        announce(playbook, starting=[1, 2])
-        register(playbook, 1, (0, 5))
-        playbook.pass_time(START_WAIT_MS)
+        controller = restarted_controller(running())
+        announce(controller, starting=[1, 2])
+        register(controller, 1, (0, 5))
+        controller.pass_time(START_WAIT_MS)
         if has_ended:
-            announce(playbook, starting=[1])
+            announce(controller, starting=[1])
         else:
-            playbook.live(LOGS_WAIT_MS, [1])
-        assert roles(playbook) == (1, [1], [2, 3])
+            controller.live(LOGS_WAIT_MS, [1])
+        assert roles(controller) == (1, [1], [2, 3])
 
 
 def test_the_members_of_the_elr_are_compared_too() -> None:
-    playbook = running()
+    controller = running()
     for id in (3, 2, 1):
-        playbook.die(id)
-    announce(playbook, starting=[1, 2])
-    register(playbook, 1, (0, 5), restart="crash")
-    assert roles(playbook) == (-1, [], [1, 2])
-    register(playbook, 2, (0, 10), restart="crash")
-    assert roles(playbook) == (2, [2], [])
+        controller.die(id)
+    announce(controller, starting=[1, 2])
+    register(controller, 1, (0, 5), restart="crash")
+    assert roles(controller) == (-1, [], [1, 2])
+    register(controller, 2, (0, 10), restart="crash")
+    assert roles(controller) == (2, [2], [])
 
 
 def test_running_members_of_the_elr_are_compared_when_their_leader_ends() -> None:
-    playbook = running(min_isr=3)
-    playbook.alter(1, [1])
-    playbook.die(1)
+    controller = running(min_isr=3)
+    controller.alter(1, [1])
+    controller.die(1)
     for id, end in ((2, 5), (3, 10)):
-        assert playbook.partition().leader == -1
-        assert only(playbook.heartbeat(id), bus.HeartbeatReply).unknown_epoch
-        register(playbook, id, (0, end), incarnation=1)
-    assert roles(playbook) == (3, [3], [1])
+        assert controller.partition().leader == -1
+        assert only(controller.heartbeat(id), bus.HeartbeatReply).unknown_epoch
+        register(controller, id, (0, end), incarnation=1)
+    assert roles(controller) == (3, [3], [1])
 
 
 def test_an_election_waits_for_a_leader_that_registers_before_the_supervisor_announces_it() -> None:
-    playbook = running()
+    controller = running()
     for id in (3, 2):
-        playbook.die(id)
-    register(playbook, 2, (0, 5), restart="crash")
-    register(playbook, 1, (0, 10), restart="crash")
-    register(playbook, 2, (0, 5))
-    assert roles(playbook) == (1, [1], [])
+        controller.die(id)
+    register(controller, 2, (0, 5), restart="crash")
+    register(controller, 1, (0, 10), restart="crash")
+    register(controller, 2, (0, 5))
+    assert roles(controller) == (1, [1], [])
 
 
 def test_a_waiting_election_asks_again_for_logs_that_the_controller_has_discarded() -> None:
-    playbook = restarted_controller(running())
-    announce(playbook, starting=[1, 2, 3])
-    register(playbook, 1, (0, 5), restart="crash")
-    register(playbook, 2, (0, 10), restart="crash")
-    playbook.pass_time(START_WAIT_MS)
+    controller = restarted_controller(running())
+    announce(controller, starting=[1, 2, 3])
+    register(controller, 1, (0, 5), restart="crash")
+    register(controller, 2, (0, 10), restart="crash")
+    controller.pass_time(START_WAIT_MS)
     # This happens when another partition of these brokers loses its leader.
     for id in (1, 2):
-        playbook.core.partitions.forget_log_ends(id)
-    announce(playbook, starting=[1, 2])
+        controller.core.partitions.forget_log_ends(id)
+    announce(controller, starting=[1, 2])
     for id, end in ((1, 5), (2, 10)):
-        assert playbook.partition().leader == -1
-        register(playbook, id, (0, end))
-    assert playbook.partition().leader == 2
+        assert controller.partition().leader == -1
+        register(controller, id, (0, end))
+    assert controller.partition().leader == 2
 
 
 def test_running_brokers_are_asked_for_their_logs_when_the_leader_has_restarted() -> None:
-    playbook = restarted_controller(running())
-    announce(playbook, starting=[1], running=(2, 3))
-    register(playbook, 1, (0, 5), restart="crash")
+    controller = restarted_controller(running())
+    announce(controller, starting=[1], running=(2, 3))
+    register(controller, 1, (0, 5), restart="crash")
     for id in (2, 3):
-        assert playbook.partition().leader == -1
-        assert messages(playbook.sent, id)[-1].unknown_epoch
-        register(playbook, id, (0, 10), incarnation=1)
-    assert roles(playbook) == (2, [2, 3], [])
+        assert controller.partition().leader == -1
+        assert messages(controller.sent, id)[-1].unknown_epoch
+        register(controller, id, (0, 10), incarnation=1)
+    assert roles(controller) == (2, [2, 3], [])
 
 
 def test_a_follower_that_has_restarted_with_the_controller_leaves_the_isr() -> None:
-    playbook = restarted_controller(running())
-    announce(playbook, starting=[2], running=(1, 3))
-    register(playbook, 2, (0, 5), restart="crash")
-    assert roles(playbook) == (1, [1, 3], [])
+    controller = restarted_controller(running())
+    announce(controller, starting=[2], running=(1, 3))
+    register(controller, 2, (0, 5), restart="crash")
+    assert roles(controller) == (1, [1, 3], [])
 
 
 @pytest.mark.parametrize("is_last_run", [True, False])
 def test_a_clean_shutdown_counts_only_with_the_last_broker_epoch(is_last_run: bool) -> None:
-    playbook = restarted_controller(running())
-    announce(playbook, starting=[1])
-    previous_epoch = playbook.epochs[1] - (0 if is_last_run else 1)
-    sent = register(playbook, 1, (0, 5), previous_broker_epoch=previous_epoch)
+    controller = restarted_controller(running())
+    announce(controller, starting=[1])
+    previous_epoch = controller.epochs[1] - (0 if is_last_run else 1)
+    sent = register(controller, 1, (0, 5), previous_broker_epoch=previous_epoch)
     [registered] = [message for message in sent if isinstance(message, bus.Registered)]
     assert registered.has_old_files != is_last_run
-    assert roles(playbook) == ((1, [1], [2, 3]) if is_last_run else (-1, [], [2, 3]))
-    causes = {trace.cause for trace in playbook.traced(IsrShrunk)}
+    assert roles(controller) == ((1, [1], [2, 3]) if is_last_run else (-1, [], [2, 3]))
+    causes = {trace.cause for trace in controller.traced(IsrShrunk)}
     assert (ControllerCause.OLD_FILES in causes) != is_last_run
 
 
@@ -194,25 +201,30 @@ def test_a_clean_shutdown_counts_only_with_the_last_broker_epoch(is_last_run: bo
 def test_a_log_of_another_cluster_or_restore_does_not_lead(
     history: LogHistory, leader: int
 ) -> None:
-    playbook = Playbook(cluster_id="ours")
-    playbook.join(1, 2, 3)
-    topic_id = playbook.make_topic("t", [1, 2], configs={"min.insync.replicas": "2"})
-    playbook.die(2)
-    playbook.die(1)
-    playbook.register(1, logs=[bus.LogEnd(topic_id, 0, 0, 10, history=history)])
-    playbook.heartbeat(1)
-    assert playbook.partition().leader == leader
+    controller = ControllerHarness(cluster_id="ours")
+    controller.join(1, 2, 3)
+    topic_id = controller.make_topic("t", [1, 2], configs={"min.insync.replicas": "2"})
+    controller.die(2)
+    controller.die(1)
+    controller.register(1, logs=[bus.LogEnd(topic_id, 0, 0, 10, history=history)])
+    controller.heartbeat(1)
+    assert controller.partition().leader == leader
 
 
 # --- reports of other replicas --------------------------------------------------------------
 
 
 def report(
-    playbook: Playbook, reporter: int, lacking: int, *, epochs_ago: int = 0, first_epoch: int = -1
+    controller: ControllerHarness,
+    reporter: int,
+    lacking: int,
+    *,
+    epochs_ago: int = 0,
+    first_epoch: int = -1,
 ) -> None:
-    state = playbook.partition()
+    state = controller.partition()
     message = bus.RecordsMissing(
-        broker_epoch=playbook.epochs[reporter],
+        broker_epoch=controller.epochs[reporter],
         topic_id=state.topic_id,
         partition=0,
         partition_epoch=state.partition_epoch - epochs_ago,
@@ -221,41 +233,41 @@ def report(
         committed_end=10,
         first_epoch=first_epoch,
     )
-    playbook.receive(reporter, message)
+    controller.receive(reporter, message)
 
 
 def test_a_follower_that_reports_its_leader_leads_in_its_place() -> None:
-    playbook = running()
-    report(playbook, 3, 1)
-    assert roles(playbook) == (3, [3], [])
-    assert playbook.traced(Elected)[0].cause == ControllerCause.LOG_BEHIND
+    controller = running()
+    report(controller, 3, 1)
+    assert roles(controller) == (3, [3], [])
+    assert controller.traced(Elected)[0].cause == ControllerCause.LOG_BEHIND
 
 
 def test_a_reporter_outside_the_isr_causes_an_unclean_recovery_that_is_announced() -> None:
-    playbook = running()
-    playbook.alter(1, [1, 2])
-    report(playbook, 3, 1)
-    assert roles(playbook) == (-1, [], [])
+    controller = running()
+    controller.alter(1, [1, 2])
+    report(controller, 3, 1)
+    assert roles(controller) == (-1, [], [])
     for id, end in ((1, 5), (2, 5), (3, 10)):
-        assert only(playbook.heartbeat(id), bus.HeartbeatReply).unknown_epoch
-        register(playbook, id, (0, end), incarnation=1)
-    assert roles(playbook) == (3, [3], [])
-    assert playbook.partition().recovering
+        assert only(controller.heartbeat(id), bus.HeartbeatReply).unknown_epoch
+        register(controller, id, (0, end), incarnation=1)
+    assert roles(controller) == (3, [3], [])
+    assert controller.partition().recovering
 
 
 def test_a_follower_that_its_leader_reports_does_not_stay_in_the_elr() -> None:
-    playbook = running(min_isr=3)
-    report(playbook, 1, 2)
-    assert roles(playbook) == (1, [1, 3], [])
+    controller = running(min_isr=3)
+    report(controller, 1, 2)
+    assert roles(controller) == (1, [1, 3], [])
 
 
 def test_a_late_report_or_one_between_followers_changes_nothing() -> None:
-    playbook = running()
-    playbook.alter(1, [1, 2])
-    playbook.alter(1, [1, 2, 3])
-    report(playbook, 2, 1, epochs_ago=1)
-    report(playbook, 2, 3)
-    assert roles(playbook) == (1, [1, 2, 3], [])
+    controller = running()
+    controller.alter(1, [1, 2])
+    controller.alter(1, [1, 2, 3])
+    report(controller, 2, 1, epochs_ago=1)
+    report(controller, 2, 3)
+    assert roles(controller) == (1, [1, 2, 3], [])
 
 
 # --- after a leader was deposed -------------------------------------------------------------
@@ -264,23 +276,25 @@ DEPOSED_LOG = (3, 20)
 """The log of the deposed leader: five committed records, and 15 of its own history."""
 
 
-def with_deposed_leader(min_isr: int = 1, configs: dict[str, str] | None = None) -> Playbook:
+def with_deposed_leader(
+    min_isr: int = 1, configs: dict[str, str] | None = None
+) -> ControllerHarness:
     """Broker 1 has led since epoch 2 without the committed records from offset 5 on, and broker 2
     has followed it. Broker 3, which is outside the ISR, has just reported that."""
-    playbook = running(min_isr, configs)
-    playbook.alter(1, [1, 2])
+    controller = running(min_isr, configs)
+    controller.alter(1, [1, 2])
     for leader, next_leader in [(1, 2), (2, 1)] * 2:
-        playbook.die(leader)
-        playbook.join(leader)
-        playbook.alter(next_leader, [1, 2])
-    assert (*roles(playbook), playbook.partition().leader_epoch) == (1, [1, 2], [], 4)
-    report(playbook, 3, 1, first_epoch=2)
-    return playbook
+        controller.die(leader)
+        controller.join(leader)
+        controller.alter(next_leader, [1, 2])
+    assert (*roles(controller), controller.partition().leader_epoch) == (1, [1, 2], [], 4)
+    report(controller, 3, 1, first_epoch=2)
+    return controller
 
 
-def report_logs(playbook: Playbook, logs: dict[int, Position]) -> None:
+def report_logs(controller: ControllerHarness, logs: dict[int, Position]) -> None:
     for id, position in logs.items():
-        register(playbook, id, position, incarnation=playbook.incarnations[id])
+        register(controller, id, position, incarnation=controller.incarnations[id])
 
 
 @pytest.mark.parametrize("min_isr", [1, 2])
@@ -298,54 +312,54 @@ def report_logs(playbook: Playbook, logs: dict[int, Position]) -> None:
 def test_a_log_with_the_missing_records_wins_against_the_epochs_of_a_deposed_leader(
     min_isr: int, configs: dict[str, str], log_2: Position, log_3: Position, leader: int
 ) -> None:
-    playbook = with_deposed_leader(min_isr, configs)
-    report_logs(playbook, {1: DEPOSED_LOG, 2: log_2, 3: log_3})
-    assert roles(playbook) == (leader, [leader], [])
-    assert playbook.partition().recovering
+    controller = with_deposed_leader(min_isr, configs)
+    report_logs(controller, {1: DEPOSED_LOG, 2: log_2, 3: log_3})
+    assert roles(controller) == (leader, [leader], [])
+    assert controller.partition().recovering
 
 
 def test_a_restarted_controller_remembers_the_epochs_of_a_deposed_leader() -> None:
-    playbook = restarted_controller(with_deposed_leader())
-    report_logs(playbook, {1: DEPOSED_LOG, 2: DEPOSED_LOG, 3: (0, 10)})
-    assert roles(playbook) == (3, [3], [])
+    controller = restarted_controller(with_deposed_leader())
+    report_logs(controller, {1: DEPOSED_LOG, 2: DEPOSED_LOG, 3: (0, 10)})
+    assert roles(controller) == (3, [3], [])
 
 
 def test_the_election_waits_for_a_reporter_that_has_died() -> None:
-    playbook = with_deposed_leader()
-    playbook.die(3)
-    report_logs(playbook, {1: DEPOSED_LOG, 2: DEPOSED_LOG})
-    playbook.live(2 * LOGS_WAIT_MS, [1, 2])
-    assert (playbook.partition().leader, playbook.partition().last_known_elr) == (-1, [1, 2, 3])
-    register(playbook, 3, (0, 10), incarnation=playbook.incarnations[3] + 1, restart="crash")
-    assert roles(playbook) == (3, [3], [])
+    controller = with_deposed_leader()
+    controller.die(3)
+    report_logs(controller, {1: DEPOSED_LOG, 2: DEPOSED_LOG})
+    controller.live(2 * LOGS_WAIT_MS, [1, 2])
+    assert (controller.partition().leader, controller.partition().last_known_elr) == (-1, [1, 2, 3])
+    register(controller, 3, (0, 10), incarnation=controller.incarnations[3] + 1, restart="crash")
+    assert roles(controller) == (3, [3], [])
 
 
 def test_an_unclean_election_prefers_the_reporter_but_does_not_wait_for_it() -> None:
-    playbook = with_deposed_leader(configs={"unclean.leader.election.enable": "true"})
-    assert roles(playbook) == (3, [3], [])
-    playbook.die(3)
-    assert roles(playbook) == (1, [1], [])
-    assert playbook.partition().recovering
+    controller = with_deposed_leader(configs={"unclean.leader.election.enable": "true"})
+    assert roles(controller) == (3, [3], [])
+    controller.die(3)
+    assert roles(controller) == (1, [1], [])
+    assert controller.partition().recovering
 
 
 def test_the_epochs_of_a_deposed_leader_count_until_all_replicas_are_in_sync() -> None:
-    playbook = with_deposed_leader()
-    report_logs(playbook, {1: DEPOSED_LOG, 2: DEPOSED_LOG, 3: (0, 10)})
-    playbook.die(3)
-    register(playbook, 3, (0, 10), incarnation=playbook.incarnations[3] + 1, restart="lossy")
-    report_logs(playbook, {1: DEPOSED_LOG, 2: DEPOSED_LOG})
-    assert roles(playbook) == (3, [3], [])
-    playbook.alter(3, [2, 3])
-    assert playbook.partition().incomplete_epochs is not None
-    playbook.alter(3, [1, 2, 3])
-    assert playbook.partition().incomplete_epochs is None
+    controller = with_deposed_leader()
+    report_logs(controller, {1: DEPOSED_LOG, 2: DEPOSED_LOG, 3: (0, 10)})
+    controller.die(3)
+    register(controller, 3, (0, 10), incarnation=controller.incarnations[3] + 1, restart="lossy")
+    report_logs(controller, {1: DEPOSED_LOG, 2: DEPOSED_LOG})
+    assert roles(controller) == (3, [3], [])
+    controller.alter(3, [2, 3])
+    assert controller.partition().incomplete_epochs is not None
+    controller.alter(3, [1, 2, 3])
+    assert controller.partition().incomplete_epochs is None
 
 
 def test_a_member_of_the_elr_does_not_lead_in_place_of_a_deposed_leader() -> None:
     """It may have copied that leader's log, and would then win the comparison by its epoch."""
-    playbook = running(min_isr=3)
-    playbook.alter(1, [1])
-    assert playbook.partition().elr == [2, 3]
-    report(playbook, 3, 1, first_epoch=0)
-    assert roles(playbook) == (3, [3], [])
-    assert not playbook.partition().recovering
+    controller = running(min_isr=3)
+    controller.alter(1, [1])
+    assert controller.partition().elr == [2, 3]
+    report(controller, 3, 1, first_epoch=0)
+    assert roles(controller) == (3, [3], [])
+    assert not controller.partition().recovering

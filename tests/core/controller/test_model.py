@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from kcluster.core.controller.controller import LEADERS_RETURN_MOST_MS
 from kcluster.core.controller.log_comparison import LOGS_WAIT_MS
 from kcluster.core.metadata.records import PartitionChanged
-from tests.support.core.controller.playbook import Playbook
+from tests.support.core.controller.harness import ControllerHarness
 from tests.support.core.log.examples import EXAMPLES
 
 BROKERS = (1, 2, 3)
@@ -41,7 +41,7 @@ STEPS = st.one_of(
 class Model:
     def __init__(self, min_isr: int) -> None:
         self.min_isr = min_isr
-        self.p = Playbook()
+        self.p = ControllerHarness()
         self.p.join(*BROKERS)
         self.p.make_topic("t", [1, 2, 3], configs={"min.insync.replicas": str(min_isr)})
         self.running = set(BROKERS)
@@ -54,29 +54,29 @@ class Model:
         return self.p.partition()
 
     def step(self, kind: str, *arguments: object) -> None:
-        playbook = self.p
+        controller = self.p
         state = self.state
         match kind, *arguments:
             case "die", int(id):
                 self.running.discard(id)
-                playbook.die(id)
+                controller.die(id)
             case (("join" | "register"), int(id), str(restart)):
                 if restart == "lossy":
                     self.holds[id] = -1
                 self.running.add(id)
-                playbook.register(id, restart=restart)
+                controller.register(id, restart=restart)
                 if kind == "join":
-                    playbook.heartbeat(id)
+                    controller.heartbeat(id)
             case "heartbeat", int(id) if id in self.running:
-                playbook.heartbeat(id)
+                controller.heartbeat(id)
             case "shrink", int(id) if state.leader in self.running and id != state.leader:
                 if id in state.isr:
-                    playbook.alter(state.leader, [other for other in state.isr if other != id])
+                    controller.alter(state.leader, [other for other in state.isr if other != id])
             case "grow", int(id) if state.leader in self.running and id in self.running:
                 if id not in state.isr:
                     caught_up = self.holds[id]
                     self.holds[id] = self.holds[state.leader]
-                    if playbook.alter(state.leader, sorted([*state.isr, id])).error:
+                    if controller.alter(state.leader, sorted([*state.isr, id])).error:
                         self.holds[id] = caught_up
             case ("commit",):
                 live = self.running >= set(state.isr)
@@ -85,15 +85,17 @@ class Model:
                     for id in state.isr:
                         self.holds[id] = self.committed
             case "shut down", int(id) if id in self.running:
-                playbook.heartbeat(id, wants_shutdown=True)
+                controller.heartbeat(id, wants_shutdown=True)
             case "time", int(ms):
-                playbook.pass_time(ms)
+                controller.pass_time(ms)
             case ("coordinator",):
-                again = Playbook(disk=playbook.disk, incarnation=playbook.core.incarnation + 1)
-                again.epochs = playbook.epochs
-                again.incarnations = playbook.incarnations
-                again.now_ms = playbook.now_ms
-                assert again.image.records() == playbook.image.records()
+                again = ControllerHarness(
+                    disk=controller.disk, incarnation=controller.core.incarnation + 1
+                )
+                again.epochs = controller.epochs
+                again.incarnations = controller.incarnations
+                again.now_ms = controller.now_ms
+                assert again.image.records() == controller.image.records()
                 self.p = again
             case _:
                 pass
@@ -152,20 +154,20 @@ def test_when_all_brokers_return_there_is_a_leader_and_the_isr_fills(
     model = Model(min_isr)
     for kind, *arguments in steps:
         model.step(str(kind), *arguments)
-    playbook = model.p
+    controller = model.p
     for id in BROKERS:
-        playbook.register(id)
+        controller.register(id)
     for _ in range(3):
-        playbook.heartbeats()
-        for id in sorted(playbook.core.partitions.brokers_without_log_ends()):
-            playbook.register(id, playbook.incarnations[id])
-        playbook.pass_time(300)
-    state = playbook.partition()
+        controller.heartbeats()
+        for id in sorted(controller.core.partitions.brokers_without_log_ends()):
+            controller.register(id, controller.incarnations[id])
+        controller.pass_time(300)
+    state = controller.partition()
     assert state.leader != -1
-    assert playbook.alter(state.leader, list(BROKERS)).error == 0
-    assert playbook.partition().isr == list(BROKERS)
-    playbook.live(LEADERS_RETURN_MOST_MS)
-    assert playbook.partition().leader == 1, "the preferred leader leads again"
+    assert controller.alter(state.leader, list(BROKERS)).error == 0
+    assert controller.partition().isr == list(BROKERS)
+    controller.live(LEADERS_RETURN_MOST_MS)
+    assert controller.partition().leader == 1, "the preferred leader leads again"
 
 
 def test_a_fenced_broker_stays_in_the_isr_only_while_the_election_waits_for_logs() -> None:

@@ -8,22 +8,22 @@ from kcluster.core.metadata import records as r
 from kcluster.core.turn import OutgoingMessage
 from kcluster.wire.bus import monitoring
 from kcluster.wire.bus import servers as bus
-from tests.support.core.controller.playbook import Playbook
+from tests.support.core.controller.harness import ControllerHarness
 
 
 def sent_between_two_syncs(kind: type) -> OutgoingMessage:
     """Return the message of this kind that the controller sends when the registration of broker 2
     is synced, and that of broker 3 is only written."""
-    playbook = Playbook()
-    playbook.register(1)
-    playbook.sent.clear()
-    playbook.holds_syncs = True
-    playbook.register(2)
-    playbook.receive(SUPERVISOR, monitoring.DescribeImage(request=1))
-    playbook.register(3)
-    assert playbook.sent == []
-    playbook.sync()
-    [send] = [send for send in playbook.sent if isinstance(send.message, kind)]
+    controller = ControllerHarness()
+    controller.register(1)
+    controller.sent.clear()
+    controller.holds_syncs = True
+    controller.register(2)
+    controller.receive(SUPERVISOR, monitoring.DescribeImage(request=1))
+    controller.register(3)
+    assert controller.sent == []
+    controller.sync()
+    [send] = [send for send in controller.sent if isinstance(send.message, kind)]
     return send
 
 
@@ -49,16 +49,16 @@ def test_a_command_gets_only_synced_metadata() -> None:
 
 
 def test_a_broker_gets_changes_again_only_if_it_has_not_received_them() -> None:
-    playbook = Playbook()
-    playbook.join(1)
-    applied = playbook.core.log.committed_offset
-    playbook.make_topic("t", [1])
-    committed = playbook.core.log.committed_offset
+    controller = ControllerHarness()
+    controller.join(1)
+    applied = controller.core.log.committed_offset
+    controller.make_topic("t", [1])
+    committed = controller.core.log.committed_offset
 
     def changes_after_heartbeat(received: int) -> list[bus.Message]:
-        playbook.now_ms += RESEND_AFTER_MS
-        heartbeat = bus.Heartbeat(playbook.epochs[1], applied, received_offset=received)
-        messages = [send.message for send in playbook.receive(1, heartbeat)]
+        controller.now_ms += RESEND_AFTER_MS
+        heartbeat = bus.Heartbeat(controller.epochs[1], applied, received_offset=received)
+        messages = [send.message for send in controller.receive(1, heartbeat)]
         return [message for message in messages if isinstance(message, bus.MetadataDelta)]
 
     assert changes_after_heartbeat(committed) == []

@@ -15,33 +15,33 @@ from kcluster.wire.codec.message import Message, decode, encode
 from kcluster.wire.messages import create_topics as ct
 from kcluster.wire.messages import delete_topics as dt
 from tests.support.core.controller.changes import CHANGES, CREATION, DELETION
-from tests.support.core.controller.playbook import Playbook, only
+from tests.support.core.controller.harness import ControllerHarness, only
 
 
 @pytest.fixture
-def playbook() -> Playbook:
+def controller() -> ControllerHarness:
     """Partition `late-0` is led by broker 2, although broker 1 is the preferred leader."""
-    playbook = Playbook()
-    playbook.join(1, 2, 3)
-    playbook.make_topic("t", [1, 2])
-    playbook.make_topic("late", [1, 2])
-    playbook.die(1)
-    playbook.join(1)
-    playbook.alter(2, [1, 2], "late")
-    return playbook
+    controller = ControllerHarness()
+    controller.join(1, 2, 3)
+    controller.make_topic("t", [1, 2])
+    controller.make_topic("late", [1, 2])
+    controller.die(1)
+    controller.join(1)
+    controller.alter(2, [1, 2], "late")
+    return controller
 
 
-def restarted(playbook: Playbook) -> Playbook:
+def restarted(controller: ControllerHarness) -> ControllerHarness:
     """The next incarnation of the controller, on the same disk. All brokers are registered."""
-    after = Playbook(disk=playbook.disk, incarnation=2)
-    after.incarnations = dict(playbook.incarnations)
-    after.epochs = dict(playbook.epochs)
+    after = ControllerHarness(disk=controller.disk, incarnation=2)
+    after.incarnations = dict(controller.incarnations)
+    after.epochs = dict(controller.epochs)
     after.heartbeats()
     return after
 
 
 def asks(
-    playbook: Playbook,
+    controller: ControllerHarness,
     number: int,
     request: Message,
     version: int,
@@ -49,7 +49,7 @@ def asks(
     **options: Any,
 ) -> Any:
     """The response to a forwarded request, which all brokers have applied; None without one."""
-    start = len(playbook.sent)
+    start = len(controller.sent)
     message = bus.Forward(
         correlation=number,
         api_key=request.KEY,
@@ -58,79 +58,87 @@ def asks(
         timeout_ms=1000,
         first_open=first_open,
     )
-    playbook.receive(1, message, payload=[encode(request, version)], **options)
-    playbook.heartbeats()
-    responses = [send for send in playbook.sent[start:] if isinstance(send.message, bus.Forwarded)]
+    controller.receive(1, message, payload=[encode(request, version)], **options)
+    controller.heartbeats()
+    responses = [
+        send for send in controller.sent[start:] if isinstance(send.message, bus.Forwarded)
+    ]
     if not responses:
         return None
-    assert only(playbook.sent[start:], bus.Forwarded) == bus.Forwarded(number)
+    assert only(controller.sent[start:], bus.Forwarded) == bus.Forwarded(number)
     return decode(APIS[request.KEY].response_class, responses[0].payload[0], version)
 
 
-def metadata(playbook: Playbook) -> list[Any]:
-    return playbook.image.records()
+def metadata(controller: ControllerHarness) -> list[Any]:
+    return controller.image.records()
 
 
 @pytest.mark.parametrize("change", CHANGES, ids=lambda change: type(change[0]).__name__)
 @pytest.mark.parametrize("next_one", [lambda p: p, restarted], ids=["running", "restarted"])
 def test_a_repeated_change_gets_the_response_of_the_first_one(
-    playbook: Playbook, change: tuple[Message, int], next_one: Callable[[Playbook], Playbook]
+    controller: ControllerHarness,
+    change: tuple[Message, int],
+    next_one: Callable[[ControllerHarness], ControllerHarness],
 ) -> None:
-    before = metadata(playbook)
-    first = asks(playbook, 7, *change)
-    changed = metadata(playbook)
+    before = metadata(controller)
+    first = asks(controller, 7, *change)
+    changed = metadata(controller)
     assert changed != before
-    playbook = next_one(playbook)
-    assert asks(playbook, 7, *change) == first
-    assert metadata(playbook) == changed
+    controller = next_one(controller)
+    assert asks(controller, 7, *change) == first
+    assert metadata(controller) == changed
 
 
-def test_a_change_that_was_not_written_is_made_by_the_next_controller(playbook: Playbook) -> None:
-    playbook.holds_syncs = True
-    assert asks(playbook, 7, CREATION, 7) is None
-    playbook.disk.lose_power()
-    playbook = restarted(playbook)
-    assert "new" not in playbook.image.topics
-    assert asks(playbook, 7, CREATION, 7).topics[0].error_code == ErrorCode.NONE
-    assert "new" in playbook.image.topics
+def test_a_change_that_was_not_written_is_made_by_the_next_controller(
+    controller: ControllerHarness,
+) -> None:
+    controller.holds_syncs = True
+    assert asks(controller, 7, CREATION, 7) is None
+    controller.disk.lose_power()
+    controller = restarted(controller)
+    assert "new" not in controller.image.topics
+    assert asks(controller, 7, CREATION, 7).topics[0].error_code == ErrorCode.NONE
+    assert "new" in controller.image.topics
 
 
-def test_a_snapshot_has_the_responses(playbook: Playbook) -> None:
-    first = asks(playbook, 7, CREATION, 7)
-    playbook.core.log.snapshot_records = 1
-    asks(playbook, 8, DELETION, 6)
-    assert playbook.core.log.snapshot_offset == playbook.core.log.end_offset
-    assert asks(restarted(playbook), 7, CREATION, 7) == first
+def test_a_snapshot_has_the_responses(controller: ControllerHarness) -> None:
+    first = asks(controller, 7, CREATION, 7)
+    controller.core.log.snapshot_records = 1
+    asks(controller, 8, DELETION, 6)
+    assert controller.core.log.snapshot_offset == controller.core.log.end_offset
+    assert asks(restarted(controller), 7, CREATION, 7) == first
 
 
-def test_the_responses_for_which_no_broker_waits_are_forgotten(playbook: Playbook) -> None:
-    asks(playbook, 7, CREATION, 7)
-    asks(playbook, 8, DELETION, 6, first_open=8)
-    assert list(playbook.image.responses[1].responses) == [8]
+def test_the_responses_for_which_no_broker_waits_are_forgotten(
+    controller: ControllerHarness,
+) -> None:
+    asks(controller, 7, CREATION, 7)
+    asks(controller, 8, DELETION, 6, first_open=8)
+    assert list(controller.image.responses[1].responses) == [8]
     # A message that arrives so late must not create the topic again, either.
     asks(
-        playbook,
+        controller,
         9,
         dt.DeleteTopicsRequest(topics=[dt.DeleteTopicState(name="new")]),
         6,
         first_open=9,
     )
-    assert asks(playbook, 7, CREATION, 7) is None
-    assert "new" not in playbook.image.topics
+    assert asks(controller, 7, CREATION, 7) is None
+    assert "new" not in controller.image.topics
 
 
-def test_a_request_of_an_ended_incarnation_is_ignored(playbook: Playbook) -> None:
-    asks(playbook, 1, DELETION, 6)
-    assert asks(playbook, 8, CREATION, 7, epoch=1) is None
-    assert "new" not in playbook.image.topics
+def test_a_request_of_an_ended_incarnation_is_ignored(controller: ControllerHarness) -> None:
+    asks(controller, 1, DELETION, 6)
+    assert asks(controller, 8, CREATION, 7, epoch=1) is None
+    assert "new" not in controller.image.topics
 
 
-def test_the_number_of_kept_answers_has_a_limit(playbook: Playbook) -> None:
-    asks(playbook, 0, CREATION, 7)
+def test_the_number_of_kept_answers_has_a_limit(controller: ControllerHarness) -> None:
+    asks(controller, 0, CREATION, 7)
     valid = ct.CreateTopicsRequest(
         topics=[ct.CreatableTopic(name="valid", num_partitions=1)], validate_only=True
     )
     for number in range(1, RESPONSES_KEPT + 2):
-        asks(playbook, number, valid, 7)
-    assert len(playbook.core.image.responses[1].responses) == RESPONSES_KEPT
-    assert asks(playbook, 0, DELETION, 6) is None
+        asks(controller, number, valid, 7)
+    assert len(controller.core.image.responses[1].responses) == RESPONSES_KEPT
+    assert asks(controller, 0, DELETION, 6) is None

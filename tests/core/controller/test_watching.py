@@ -6,17 +6,17 @@ from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import OutgoingMessage
 from kcluster.wire.bus import monitoring
-from tests.support.core.controller.playbook import Playbook
+from tests.support.core.controller.harness import ControllerHarness
 
 WATCHER = -3
 
 
-def images(playbook: Playbook) -> list[tuple[monitoring.Image, ClusterImage]]:
+def images(controller: ControllerHarness) -> list[tuple[monitoring.Image, ClusterImage]]:
     snapshots = []
-    for send in playbook.sent:
+    for send in controller.sent:
         if send.target == WATCHER and isinstance(send.message, monitoring.Image):
             snapshots.append((send.message, image_of(send)))
-    playbook.sent.clear()
+    controller.sent.clear()
     return snapshots
 
 
@@ -28,30 +28,30 @@ def image_of(send: OutgoingMessage) -> ClusterImage:
 
 
 def test_a_watcher_gets_the_complete_metadata_after_each_change() -> None:
-    playbook = Playbook()
-    playbook.register(1)
-    playbook.receive(WATCHER, monitoring.Watch(4))
-    ((message, image),) = images(playbook)
+    controller = ControllerHarness()
+    controller.register(1)
+    controller.receive(WATCHER, monitoring.Watch(4))
+    ((message, image),) = images(controller)
     assert (message.request, message.number) == (4, 0)
     assert list(image.brokers) == [1]
-    playbook.pass_time(300)
-    images(playbook)
-    playbook.pass_time(300)
-    assert images(playbook) == []
-    playbook.register(2)
-    playbook.pass_time(300)
-    message, image = images(playbook)[-1]
+    controller.pass_time(300)
+    images(controller)
+    controller.pass_time(300)
+    assert images(controller) == []
+    controller.register(2)
+    controller.pass_time(300)
+    message, image = images(controller)[-1]
     assert message.number == 2
     assert list(image.brokers) == [1, 2]
 
 
 def test_a_watcher_gets_only_committed_metadata() -> None:
-    playbook = Playbook()
-    playbook.register(1)
-    playbook.receive(WATCHER, monitoring.Watch(4))
-    playbook.pass_time(300)
-    images(playbook)
-    playbook.holds_syncs = True
-    playbook.register(2)
-    playbook.pass_time(300)
-    assert images(playbook) == []
+    controller = ControllerHarness()
+    controller.register(1)
+    controller.receive(WATCHER, monitoring.Watch(4))
+    controller.pass_time(300)
+    images(controller)
+    controller.holds_syncs = True
+    controller.register(2)
+    controller.pass_time(300)
+    assert images(controller) == []

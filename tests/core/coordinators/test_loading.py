@@ -9,8 +9,8 @@ import pytest
 from kcluster.core.log.partition_log import PartitionLog
 from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch
 from kcluster.wire.records.latest_records import LatestRecords
-from tests.support.core.log.bench import WALL_MS, Bench
 from tests.support.core.log.compacting import compact, compacted_config
+from tests.support.core.log.harness import WALL_MS, LogHarness
 from tests.support.core.log.transacting import end
 from tests.support.seeds import quick_first
 
@@ -36,22 +36,22 @@ def pending(latest: LatestRecords) -> dict[int, dict[bytes, tuple[int, bytes]]]:
 @pytest.mark.parametrize("seed", quick_first(range(30), 8))
 def test_a_compacted_log_is_loaded_like_a_whole_one(seed: int) -> None:
     random = Random(seed)
-    bench = Bench(
+    harness = LogHarness(
         compacted_config(segment_bytes=random.choice([200, 500, 1000]), delete_retention_ms=0)
     )
     latest_records = LatestRecords()
     written = 0
     for number, kind in enumerate(random.choices(list(KINDS), list(KINDS.values()), k=STEPS)):
         producer_id = random.randint(1, 3)
-        offset = bench.log.log_end_offset
+        offset = harness.log.log_end_offset
         if kind == "compaction":
-            compact(bench)
-            shard = loaded(bench.log)
+            compact(harness)
+            shard = loaded(harness.log)
             assert shard.committed == latest_records.committed
             assert pending(shard) == pending(latest_records)
             continue
         if kind in ("commit", "abort"):
-            end(bench, producer_id, is_commit=kind == "commit")
+            end(harness, producer_id, is_commit=kind == "commit")
         else:
             is_transactional = kind == "transactional"
             value = None if kind == "deletion" else b"%d" % number
@@ -62,10 +62,10 @@ def test_a_compacted_log_is_loaded_like_a_whole_one(seed: int) -> None:
                 base_sequence=0 if is_transactional else -1,
                 attributes=TRANSACTIONAL if is_transactional else 0,
             )
-            bench.log.append_broker_batch(bench.turn, batch, 0)
-        bench.commit()
-        bench.log.set_high_watermark(bench.log.log_end_offset)
-        data, _ = bench.log.read_bytes(offset, 1, bench.log.log_end_offset)
+            harness.log.append_broker_batch(harness.turn, batch, 0)
+        harness.commit()
+        harness.log.set_high_watermark(harness.log.log_end_offset)
+        data, _ = harness.log.read_bytes(offset, 1, harness.log.log_end_offset)
         latest_records.add_batches(data, offset)
         written += len(data)
-    assert len(bench.content()) < written, "nothing was compacted"
+    assert len(harness.content()) < written, "nothing was compacted"

@@ -7,8 +7,8 @@ import pytest
 from kcluster.wire.records.batches import Record, build_batch
 from kcluster.wire.records.compression import Compression
 from kcluster.wire.records.streaming_compression import WHOLE_BYTES
-from tests.support.core.log.bench import WALL_MS, Bench
 from tests.support.core.log.compacting import compact, compacted_config, records_in
+from tests.support.core.log.harness import WALL_MS, LogHarness
 
 VALUE = bytes(WHOLE_BYTES // 4)
 
@@ -17,20 +17,20 @@ VALUE = bytes(WHOLE_BYTES // 4)
 @pytest.mark.parametrize("codec", list(Compression)[1:], ids=lambda codec: codec.name.lower())
 def test_each_key_keeps_its_last_record(codec: Compression) -> None:
     """One batch loses some records, one loses all, and one loses none."""
-    bench = Bench(compacted_config(max_message_bytes=8 << 20))
+    harness = LogHarness(compacted_config(max_message_bytes=8 << 20))
     for keys in (b"abcdefabc", b"aaaaaaaab", b"abcxyz"):
         records = [
             Record(VALUE, bytes((key,)), timestamp=WALL_MS + index)
             for index, key in enumerate(keys)
         ]
-        bench.produce(build_batch(records, compression=codec))
-        bench.commit()
-        bench.log.roll(bench.turn)
-    bench.commit()
-    bench.log.set_high_watermark(bench.log.log_end_offset)
-    assert compact(bench) is not None
+        harness.produce(build_batch(records, compression=codec))
+        harness.commit()
+        harness.log.roll(harness.turn)
+    harness.commit()
+    harness.log.set_high_watermark(harness.log.log_end_offset)
+    assert compact(harness) is not None
     kept_records = [
-        (record.offset, record.key, record.timestamp - WALL_MS) for record in records_in(bench)
+        (record.offset, record.key, record.timestamp - WALL_MS) for record in records_in(harness)
     ]
     assert kept_records == [
         (3, b"d", 3),

@@ -11,111 +11,111 @@ from kcluster.errors import CorruptLogError
 from kcluster.sim.disk import SimDisk, SimFile
 from kcluster.wire.records.batch_rewriting import empty_batch
 from kcluster.wire.records.batches import HEADER_BYTES
-from tests.support.core.log.bench import DIRECTORY, Bench, batch
 from tests.support.core.log.filled import CONFIG, active, filled
+from tests.support.core.log.harness import DIRECTORY, LogHarness, batch
 
 LENGTH_POSITION = 8
 
 
-def wide() -> Bench:
+def wide() -> LogHarness:
     """A log whose batches are all in one segment."""
-    bench = Bench(type(CONFIG)(segment_bytes=1 << 20, retention_ms=-1))
+    harness = LogHarness(type(CONFIG)(segment_bytes=1 << 20, retention_ms=-1))
     for n in range(10):
-        bench.produce(batch(1, size=60), n // 4)
-        bench.commit(synced=False)
-    bench.syncs.clear()
-    return bench
+        harness.produce(batch(1, size=60), n // 4)
+        harness.commit(synced=False)
+    harness.syncs.clear()
+    return harness
 
 
 @pytest.mark.parametrize("at", [0.05, 0.3, 0.7])
 def test_a_valid_batch_after_an_invalid_one_is_damage_after_a_crash(at: float) -> None:
-    bench = wide()
-    data = active(bench)
+    harness = wide()
+    data = active(harness)
     data[int(len(data) * at)] ^= 1
     with pytest.raises(CorruptLogError):
-        bench.reopen(RestartKind.CRASH)
-    assert bench.reopen(RestartKind.CRASH, repair=True).log_end_offset < 10
+        harness.reopen(RestartKind.CRASH)
+    assert harness.reopen(RestartKind.CRASH, repair=True).log_end_offset < 10
 
 
 def test_a_damaged_length_before_the_last_batch_is_no_unfinished_write() -> None:
-    bench = wide()
-    position, _ = bench.log.chain.active.find_batch(8)
-    active(bench)[position + LENGTH_POSITION] ^= 1
+    harness = wide()
+    position, _ = harness.log.chain.active.find_batch(8)
+    active(harness)[position + LENGTH_POSITION] ^= 1
     with pytest.raises(CorruptLogError):
-        bench.reopen(RestartKind.CRASH)
+        harness.reopen(RestartKind.CRASH)
 
 
 def test_only_a_checkpoint_shows_that_a_last_batch_with_too_large_a_length_is_damage() -> None:
-    bench = wide()
-    position, _ = bench.log.chain.active.find_batch(9)
-    active(bench)[position + LENGTH_POSITION] ^= 1
-    bench.recovery_point = 10
+    harness = wide()
+    position, _ = harness.log.chain.active.find_batch(9)
+    active(harness)[position + LENGTH_POSITION] ^= 1
+    harness.recovery_point = 10
     with pytest.raises(CorruptLogError):
-        bench.reopen(RestartKind.CRASH)
-    bench.recovery_point = 9
-    assert bench.reopen(RestartKind.CRASH).log_end_offset == 9
+        harness.reopen(RestartKind.CRASH)
+    harness.recovery_point = 9
+    assert harness.reopen(RestartKind.CRASH).log_end_offset == 9
 
 
 def test_a_valid_batch_after_an_invalid_one_is_cut_off_after_a_power_failure() -> None:
-    bench = wide()
-    active(bench)[len(active(bench)) // 2] ^= 1
-    assert 0 < bench.reopen(RestartKind.LOSSY).log_end_offset < 10
+    harness = wide()
+    active(harness)[len(active(harness)) // 2] ^= 1
+    assert 0 < harness.reopen(RestartKind.LOSSY).log_end_offset < 10
 
 
 def test_an_incomplete_last_batch_is_cut_off_after_a_crash() -> None:
-    bench = wide()
-    del active(bench)[-5:]
-    assert bench.reopen(RestartKind.CRASH).log_end_offset == 9
+    harness = wide()
+    del active(harness)[-5:]
+    assert harness.reopen(RestartKind.CRASH).log_end_offset == 9
 
 
 @pytest.mark.parametrize("from_end", [1, 10])
 def test_a_complete_last_batch_with_a_wrong_crc_is_damage(from_end: int) -> None:
-    bench = wide()
-    active(bench)[-from_end] ^= 1
+    harness = wide()
+    active(harness)[-from_end] ^= 1
     with pytest.raises(CorruptLogError, match="CRC"):
-        bench.reopen(RestartKind.CRASH)
+        harness.reopen(RestartKind.CRASH)
 
 
 def test_a_complete_last_batch_with_a_wrong_magic_byte_is_damage() -> None:
-    bench = wide()
-    position, _ = bench.log.chain.active.find_batch(9)
-    active(bench)[position + damage.MAGIC_POSITION] ^= 1
+    harness = wide()
+    position, _ = harness.log.chain.active.find_batch(9)
+    active(harness)[position + damage.MAGIC_POSITION] ^= 1
     with pytest.raises(CorruptLogError):
-        bench.reopen(RestartKind.CRASH)
+        harness.reopen(RestartKind.CRASH)
 
 
 def test_a_log_without_segments_is_damaged_except_after_a_power_failure() -> None:
-    bench = wide()
-    path = bench.log.chain.active.path
-    bench.disk.files[f"{DIRECTORY}/partition.metadata"] = SimFile(bytearray(b"version: 0"))
-    del bench.disk.files[path]
+    harness = wide()
+    path = harness.log.chain.active.path
+    harness.disk.files[f"{DIRECTORY}/partition.metadata"] = SimFile(bytearray(b"version: 0"))
+    del harness.disk.files[path]
     with pytest.raises(CorruptLogError, match="no segment"):
-        bench.reopen(RestartKind.CRASH)
-    assert bench.reopen(RestartKind.LOSSY).log_end_offset == 0
-    assert bench.disk.size(path) == 0
+        harness.reopen(RestartKind.CRASH)
+    assert harness.reopen(RestartKind.LOSSY).log_end_offset == 0
+    assert harness.disk.size(path) == 0
 
 
 def test_a_new_log_has_a_segment_from_the_start() -> None:
-    bench = Bench(CONFIG)
-    bench.commit()
-    assert bench.disk.size(bench.log.chain.active.path) == 0
+    harness = LogHarness(CONFIG)
+    harness.commit()
+    assert harness.disk.size(harness.log.chain.active.path) == 0
 
 
 def test_a_sealed_segment_that_is_too_short_is_damage() -> None:
-    bench = filled()
-    sealed = bench.log.chain.items[1]
-    del bench.disk.files[sealed.path].data[-10:]
+    harness = filled()
+    sealed = harness.log.chain.items[1]
+    del harness.disk.files[sealed.path].data[-10:]
     with pytest.raises(CorruptLogError):
-        bench.reopen(RestartKind.CRASH)
+        harness.reopen(RestartKind.CRASH)
 
 
 def test_a_log_that_ends_below_its_high_watermark_is_damaged() -> None:
-    bench = wide()
-    del active(bench)[-70:]
+    harness = wide()
+    del active(harness)[-70:]
     turn = Turn()
-    bench.log = type(bench.log)(bench.log.tp, DIRECTORY, bench.disk, bench.config)
+    harness.log = type(harness.log)(harness.log.tp, DIRECTORY, harness.disk, harness.config)
     with pytest.raises(CorruptLogError, match="was committed to 10"):
-        bench.log.open(turn, RestartKind.CRASH, high_watermark=10)
+        harness.log.open(turn, RestartKind.CRASH, high_watermark=10)
     assert not turn.disk
 
 
@@ -123,42 +123,42 @@ def test_a_log_that_ends_below_its_high_watermark_is_damaged() -> None:
 def test_a_log_without_its_first_segment_is_damaged_unless_its_start_was_moved(
     restart: RestartKind,
 ) -> None:
-    bench = filled()
+    harness = filled()
     if restart is RestartKind.CLEAN:
-        bench.shut_down()
-    [first, second] = bench.log.chain.bases[:2]
-    del bench.disk.files[f"{DIRECTORY}/{first:020d}.log"]
-    bench.log_start_offset = second
-    assert bench.reopen(restart).log_start_offset == second
-    bench.log_start_offset = 0
+        harness.shut_down()
+    [first, second] = harness.log.chain.bases[:2]
+    del harness.disk.files[f"{DIRECTORY}/{first:020d}.log"]
+    harness.log_start_offset = second
+    assert harness.reopen(restart).log_start_offset == second
+    harness.log_start_offset = 0
     with pytest.raises(CorruptLogError, match="begins with"):
-        bench.reopen(restart)
+        harness.reopen(restart)
 
 
 def test_a_damage_mark_has_the_reason_and_can_be_removed() -> None:
-    bench = wide()
-    assert damage.read_damage_cause(bench.disk, DIRECTORY) is None
-    damage.mark_damaged(bench.turn, DIRECTORY, "a flipped bit")
-    bench.commit()
-    assert damage.read_damage_cause(bench.disk, DIRECTORY) == "a flipped bit"
-    damage.clear_damage_mark(bench.turn, DIRECTORY)
-    bench.commit()
-    assert damage.read_damage_cause(bench.disk, DIRECTORY) is None
+    harness = wide()
+    assert damage.read_damage_cause(harness.disk, DIRECTORY) is None
+    damage.mark_damaged(harness.turn, DIRECTORY, "a flipped bit")
+    harness.commit()
+    assert damage.read_damage_cause(harness.disk, DIRECTORY) == "a flipped bit"
+    damage.clear_damage_mark(harness.turn, DIRECTORY)
+    harness.commit()
+    assert damage.read_damage_cause(harness.disk, DIRECTORY) is None
 
 
 def test_a_later_valid_batch_is_found_and_other_bytes_are_not_taken_for_one() -> None:
-    bench = Bench(type(CONFIG)(segment_bytes=1 << 24, retention_ms=-1))
+    harness = LogHarness(type(CONFIG)(segment_bytes=1 << 24, retention_ms=-1))
     for _ in range(3):
-        bench.produce(batch(1, size=700_000))
-    bench.commit()
-    path = bench.log.chain.active.path
-    data = active(bench)
+        harness.produce(batch(1, size=700_000))
+    harness.commit()
+    path = harness.log.chain.active.path
+    data = active(harness)
     start = len(data) // 3
     data[:100] = bytes(100)
-    assert damage.has_batch_after(bench.disk, path, 0, len(data), 0)
-    assert not damage.has_batch_after(bench.disk, path, 0, len(data), 10)
+    assert damage.has_batch_after(harness.disk, path, 0, len(data), 0)
+    assert not damage.has_batch_after(harness.disk, path, 0, len(data), 10)
     data[start : start + 100] = data[2 * start : 2 * start + 100] = b"\2" * 100
-    assert not damage.has_batch_after(bench.disk, path, 0, len(data), 0)
+    assert not damage.has_batch_after(harness.disk, path, 0, len(data), 0)
 
 
 @pytest.mark.parametrize(
@@ -175,8 +175,8 @@ def test_the_smallest_batch_is_found_at_the_end_of_a_file_and_between_two_chunks
 
 
 def test_an_empty_last_batch_with_a_wrong_crc_is_damage() -> None:
-    bench = wide()
-    active(bench).extend(empty_batch(10, 10, leader_epoch=2))
-    active(bench)[-1] ^= 1
+    harness = wide()
+    active(harness).extend(empty_batch(10, 10, leader_epoch=2))
+    active(harness)[-1] ^= 1
     with pytest.raises(CorruptLogError, match="CRC"):
-        bench.reopen(RestartKind.CRASH)
+        harness.reopen(RestartKind.CRASH)

@@ -8,7 +8,7 @@ import pytest
 
 from kcluster.errors import CorruptLogError
 from kcluster.wire.records.batch_rewriting import empty_batch
-from tests.support.core.log.bench import Bench, batch, forged
+from tests.support.core.log.harness import LogHarness, batch, forged
 
 
 def second_batch(**fields: int) -> bytearray:
@@ -34,14 +34,14 @@ MALFORMED = {
 
 @pytest.mark.parametrize("name", MALFORMED)
 def test_a_push_with_a_malformed_batch_is_refused_as_a_whole(name: str) -> None:
-    bench = Bench()
+    harness = LogHarness()
     with pytest.raises(CorruptLogError):
-        bench.replicate(batch(2, leader_epoch=0) + MALFORMED[name])
-    assert bench.log.log_end_offset == 0
-    assert not bench.turn.disk
+        harness.replicate(batch(2, leader_epoch=0) + MALFORMED[name])
+    assert harness.log.log_end_offset == 0
+    assert not harness.turn.disk
 
 
 def test_a_push_may_end_with_a_batch_that_compaction_has_emptied() -> None:
-    bench = Bench()
-    bench.replicate(batch(2, leader_epoch=0) + empty_batch(2, 6, leader_epoch=0))
-    assert bench.log.log_end_offset == 7
+    harness = LogHarness()
+    harness.replicate(batch(2, leader_epoch=0) + empty_batch(2, 6, leader_epoch=0))
+    assert harness.log.log_end_offset == 7

@@ -15,8 +15,8 @@ from kcluster.core.log.producers import ProducerStates
 from kcluster.wire.records.batches import Record, build_batch, iter_batches
 from kcluster.wire.records.compression import Compression
 from tests.compat.java import tools
-from tests.support.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
 from tests.support.core.log.compacting import Writer, compact, compacted_config, records_in
+from tests.support.core.log.harness import DIRECTORY, WALL_MS, LogHarness, batch
 from tests.support.core.log.transacting import end, transactional
 
 COMPLAINTS = (
@@ -57,11 +57,13 @@ def dump(files: list[Path], *options: str) -> str:
     return done.stdout
 
 
-def filled() -> Bench:
-    bench = Bench(LogConfig(segment_bytes=20_000, index_interval_bytes=1000, retention_ms=-1))
+def filled() -> LogHarness:
+    harness = LogHarness(
+        LogConfig(segment_bytes=20_000, index_interval_bytes=1000, retention_ms=-1)
+    )
     for n in range(150):
         if n % 50 == 49:
-            bench.log.assign_epoch(bench.turn, n // 50 + 1, bench.log.log_end_offset)
+            harness.log.assign_epoch(harness.turn, n // 50 + 1, harness.log.log_end_offset)
         if n % 3 == 0:
             data = batch(
                 4,
@@ -76,13 +78,13 @@ def filled() -> Bench:
             data = build_batch(records, compression=Compression.ZSTD)
         else:
             data = batch(1, size=700, timestamp=WALL_MS + n)
-        bench.produce(data, n // 50 + (n % 50 == 49))
-        bench.commit()
-    return bench
+        harness.produce(data, n // 50 + (n % 50 == 49))
+        harness.commit()
+    return harness
 
 
-def export(bench: Bench, folder: Path) -> list[Path]:
-    for path, file in bench.disk.files.items():
+def export(harness: LogHarness, folder: Path) -> list[Path]:
+    for path, file in harness.disk.files.items():
         (folder / path).parent.mkdir(exist_ok=True)
         (folder / path).write_bytes(file.data)
     paths = sorted((folder / DIRECTORY).iterdir())
@@ -94,30 +96,30 @@ def export(bench: Bench, folder: Path) -> list[Path]:
 @pytest.mark.parametrize("story", ["running", "shut down", "cut and gone on", "crashed"])
 def test_dump_log_segments_reports_no_problem_in_the_files(story: str, tmp_path: Path) -> None:
     jars()
-    bench = filled()
+    harness = filled()
     if story == "running":
-        bench.log.save_indexes(bench.turn)
-        bench.commit()
-        bench.produce(batch(2, size=3000), 9)
+        harness.log.save_indexes(harness.turn)
+        harness.commit()
+        harness.produce(batch(2, size=3000), 9)
     elif story == "shut down":
-        bench.shut_down()
+        harness.shut_down()
     elif story == "cut and gone on":
-        bench.log.save_indexes(bench.turn)
-        bench.log.truncate_to(bench.turn, bench.log.log_end_offset // 2)
-        bench.produce(batch(3), 9)
-        bench.log.save_indexes(bench.turn)
+        harness.log.save_indexes(harness.turn)
+        harness.log.truncate_to(harness.turn, harness.log.log_end_offset // 2)
+        harness.produce(batch(3), 9)
+        harness.log.save_indexes(harness.turn)
     else:
-        bench.disk.files[bench.log.chain.active.path].data += b"\0\0\0\0torn"
-        bench.reopen(RestartKind.CRASH)
-        bench.shut_down()
-    bench.commit()
-    files = export(bench, tmp_path)
+        harness.disk.files[harness.log.chain.active.path].data += b"\0\0\0\0torn"
+        harness.reopen(RestartKind.CRASH)
+        harness.shut_down()
+    harness.commit()
+    files = export(harness, tmp_path)
     assert {path.suffix for path in files} == {".log", ".index", ".timeindex", ".snapshot"}
     output = dump(files, "--deep-iteration")
     for complaint in COMPLAINTS:
         assert complaint not in output, output[output.index(complaint) - 500 :]
     records = [line for line in output.splitlines() if line.startswith("| offset:")]
-    assert len(records) == bench.log.log_end_offset
+    assert len(records) == harness.log.log_end_offset
     assert "producerId: 1 producerEpoch: 3" in output
     checked = dump([path for path in files if "index" in path.suffix], "--index-sanity-check")
     assert checked.count("passed sanity check") == sum("index" in path.suffix for path in files)
@@ -126,18 +128,18 @@ def test_dump_log_segments_reports_no_problem_in_the_files(story: str, tmp_path:
 @pytest.mark.compat(target="java")
 def test_dump_log_segments_reads_markers_and_aborted_transactions(tmp_path: Path) -> None:
     jars()
-    bench = Bench()
-    bench.produce(transactional(7))
-    end(bench, 7, is_commit=False, coordinator_epoch=3)
-    bench.produce(transactional(7, 1))
-    end(bench, 7, epoch=1, coordinator_epoch=3)
-    bench.produce(transactional(8))
+    harness = LogHarness()
+    harness.produce(transactional(7))
+    end(harness, 7, is_commit=False, coordinator_epoch=3)
+    harness.produce(transactional(7, 1))
+    end(harness, 7, epoch=1, coordinator_epoch=3)
+    harness.produce(transactional(8))
     # No marker is committed, so the snapshot has an addition that only kcluster reads.
-    bench.shut_down()
+    harness.shut_down()
     assert ProducerStates.decode(
-        bench.disk.files[bench.log.snapshots.path(5)].data
+        harness.disk.files[harness.log.snapshots.path(5)].data
     ).transactions.ended
-    files = export(bench, tmp_path)
+    files = export(harness, tmp_path)
     assert {path.suffix for path in files} >= {".txnindex", ".snapshot"}
     output = dump(files, "--deep-iteration")
     for line in (
@@ -153,25 +155,25 @@ def test_dump_log_segments_reads_markers_and_aborted_transactions(tmp_path: Path
 @pytest.mark.compat(target="java")
 def test_dump_log_segments_reads_a_compacted_log(tmp_path: Path) -> None:
     jars()
-    bench = Bench(compacted_config(segment_bytes=6000, delete_retention_ms=60_000))
-    writer = Writer(bench, Random(3), keys=25)
+    harness = LogHarness(compacted_config(segment_bytes=6000, delete_retention_ms=60_000))
+    writer = Writer(harness, Random(3), keys=25)
     for _ in range(4):
         writer.fill(120)
-        assert compact(bench) is not None
-    bench.shut_down()
-    bench.commit()
-    files = export(bench, tmp_path)
+        assert compact(harness) is not None
+    harness.shut_down()
+    harness.commit()
+    files = export(harness, tmp_path)
     output = dump(files, "--deep-iteration")
     for complaint in COMPLAINTS:
         # In a compacted log, the offsets of the records are never consecutive.
         if complaint != "Non-consecutive":
             assert complaint not in output, output[output.index(complaint) - 500 :]
-    kept_records = list(records_in(bench))
+    kept_records = list(records_in(harness))
     lines = [line for line in output.splitlines() if line.startswith("| offset:")]
     assert [int(line.split()[2]) for line in lines] == [record.offset for record in kept_records]
     headers = [line for line in output.splitlines() if line.startswith("baseOffset:")]
     batches = [
-        (h.base_offset, h.last_offset, h.record_count) for _, h in iter_batches(bench.content())
+        (h.base_offset, h.last_offset, h.record_count) for _, h in iter_batches(harness.content())
     ]
     dumped_batches = [tuple(int(line.split()[at]) for at in (1, 3, 5)) for line in headers]
     assert dumped_batches == batches

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from kcluster.core.log.leader_epochs import FILE_NAME, LeaderEpochs
 from kcluster.core.log.partition_log import RestartKind
 from kcluster.errors import CorruptLogError
-from tests.support.core.log.bench import DIRECTORY, Bench, batch
+from tests.support.core.log.harness import DIRECTORY, LogHarness, batch
 
 
 def cache(*entries: tuple[int, int]) -> LeaderEpochs:
@@ -163,23 +163,23 @@ def test_a_damaged_file_is_refused(data: bytes) -> None:
 
 
 def test_a_damaged_file_is_rebuilt_with_every_epoch_of_a_segment() -> None:
-    bench = Bench()
+    harness = LogHarness()
     for epoch in (0, 0, 2, 5):
-        bench.produce(epoch=epoch)
-    bench.shut_down()
-    bench.disk.write_durably(f"{DIRECTORY}/{FILE_NAME}", b"damaged")
-    log = bench.reopen(RestartKind.CLEAN)
+        harness.produce(epoch=epoch)
+    harness.shut_down()
+    harness.disk.write_durably(f"{DIRECTORY}/{FILE_NAME}", b"damaged")
+    log = harness.reopen(RestartKind.CLEAN)
     assert [log.end_offset_for_epoch(epoch) for epoch in (0, 2, 5)] == [(0, 2), (2, 3), (5, 4)]
 
 
 def test_after_a_power_failure_synced_batches_count_more_than_the_files_beside_them() -> None:
-    bench = Bench()
-    bench.produce(epoch=0)
-    bench.produce(epoch=0)
-    path = bench.log.chain.active.path
-    bench.log.roll(bench.turn)
-    bench.shut_down()
+    harness = LogHarness()
+    harness.produce(epoch=0)
+    harness.produce(epoch=0)
+    path = harness.log.chain.active.path
+    harness.log.roll(harness.turn)
+    harness.shut_down()
     batches = batch(base_offset=0, leader_epoch=0) + batch(base_offset=1, leader_epoch=2)
-    bench.disk.write_durably(path, bytes(batches))
-    log = bench.reopen(RestartKind.LOSSY)
+    harness.disk.write_durably(path, bytes(batches))
+    log = harness.reopen(RestartKind.LOSSY)
     assert [log.end_offset_for_epoch(epoch) for epoch in (0, 2)] == [(0, 1), (2, 2)]

@@ -18,8 +18,8 @@ from kcluster.core.log.partition_log import RestartKind
 from kcluster.core.log.producer_replay import rebuild_producers
 from kcluster.core.turn import Append
 from kcluster.wire.records.batches import HEADER, iter_batches, patch_header, read_records
-from tests.support.core.log.bench import WALL_MS, Bench, batch
 from tests.support.core.log.examples import EXAMPLES
+from tests.support.core.log.harness import WALL_MS, LogHarness, batch
 
 
 @dataclass(frozen=True)
@@ -47,7 +47,7 @@ class LogMachine(RuleBasedStateMachine):
         segment_bytes=st.sampled_from([200, 700, 5000]), interval=st.sampled_from([0, 150, 4096])
     )
     def make(self, segment_bytes: int, interval: int) -> None:
-        self.bench = Bench(
+        self.harness = LogHarness(
             LogConfig(segment_bytes=segment_bytes, index_interval_bytes=interval, retention_ms=-1)
         )
 
@@ -75,7 +75,7 @@ class LogMachine(RuleBasedStateMachine):
         )
         if producer >= 0:
             # A truncation may have changed the next sequence, so it is taken from the log's state.
-            last_batches = self.bench.log.producers.last_batches().get(producer)
+            last_batches = self.harness.log.producers.last_batches().get(producer)
             sequence = last_batches[1][-1][1] + 1 if last_batches else 0
             data = batch(
                 count,
@@ -87,9 +87,9 @@ class LogMachine(RuleBasedStateMachine):
             )
         if as_follower:
             patch_header(data, 0, self.end, self.epoch)
-            self.bench.replicate(data)
+            self.harness.replicate(data)
         else:
-            appended = self.bench.produce(data, self.epoch)
+            appended = self.harness.produce(data, self.epoch)
             assert appended.base_offset == self.end
         self.entries.append(
             Entry(
@@ -104,26 +104,26 @@ class LogMachine(RuleBasedStateMachine):
 
     @rule(synced=st.booleans())
     def commit(self, synced: bool) -> None:
-        self.bench.commit(synced=synced)
-        assert not self.bench.failed
+        self.harness.commit(synced=synced)
+        assert not self.harness.failed
         self.written = list(self.entries)
-        assert self.bench.log.written_end == self.end
+        assert self.harness.log.written_end == self.end
 
     @rule()
     def roll(self) -> None:
-        self.bench.log.roll(self.bench.turn)
+        self.harness.log.roll(self.harness.turn)
 
     @rule()
     def new_epoch(self) -> None:
         self.epoch += 1
-        self.bench.log.assign_epoch(self.bench.turn, self.epoch, self.end)
+        self.harness.log.assign_epoch(self.harness.turn, self.epoch, self.end)
 
     @precondition(lambda self: self.entries)
     @rule(data=st.data())
     def truncate(self, data: st.DataObject) -> None:
         entry = data.draw(st.sampled_from(self.entries))
         offset = data.draw(st.integers(max(entry.base, self.start), entry.end - 1))
-        self.bench.log.truncate_to(self.bench.turn, offset)
+        self.harness.log.truncate_to(self.harness.turn, offset)
         self.entries = [kept for kept in self.entries if kept.end <= entry.base]
         self.end = entry.base
         # The whole batch is removed, and the log start may have been within it.
@@ -135,11 +135,11 @@ class LogMachine(RuleBasedStateMachine):
         self.commit(True)
         entry = data.draw(st.sampled_from(self.entries))
         offset = data.draw(st.integers(entry.base, entry.end))
-        self.bench.log.set_high_watermark(self.end)
-        self.bench.log.advance_log_start(self.bench.turn, offset)
+        self.harness.log.set_high_watermark(self.end)
+        self.harness.log.advance_log_start(self.harness.turn, offset)
         self.start = max(self.start, offset)
         self.entries = [entry for entry in self.entries if entry.end > self.start]
-        self.bench.commit()
+        self.harness.commit()
         self.written = list(self.entries)
 
     @rule(
@@ -151,14 +151,14 @@ class LogMachine(RuleBasedStateMachine):
         """Retention deletes segments from the start, and only committed ones. None of them is too
         young or needed for the size, and no further one could be deleted."""
         self.commit(True)
-        log = self.bench.log
-        turn = self.bench.turn
+        log = self.harness.log
+        turn = self.harness.turn
         high_watermark = data.draw(st.integers(self.start, self.end))
         log.set_high_watermark(high_watermark)
         wall_ms = turn.wall_ms
         turn.wall_ms = WALL_MS + 3 * self.end
         log.config = msgspec.structs.replace(
-            self.bench.config, retention_bytes=retention_bytes, retention_ms=retention_ms
+            self.harness.config, retention_bytes=retention_bytes, retention_ms=retention_ms
         )
         deleted = log.apply_retention(turn)
         start = log.chain.bases[0]
@@ -180,16 +180,16 @@ class LogMachine(RuleBasedStateMachine):
             assert retention_ms < 0 or has_more or max(max_timestamps, default=due_ms) >= due_ms
             assert retention_bytes < 0 or log.size_bytes - first.size < retention_bytes
         turn.wall_ms = wall_ms
-        log.config = self.bench.config
+        log.config = self.harness.config
         if deleted:
             self.start = max(self.start, start)
         self.entries = [entry for entry in self.entries if entry.end > self.start]
-        self.bench.commit()
+        self.harness.commit()
         self.written = list(self.entries)
 
     @rule(start=st.integers(0, 50))
     def truncate_fully(self, start: int) -> None:
-        self.bench.log.truncate_fully(self.bench.turn, start)
+        self.harness.log.truncate_fully(self.harness.turn, start)
         self.entries.clear()
         self.start = self.end = start
 
@@ -197,36 +197,38 @@ class LogMachine(RuleBasedStateMachine):
     def restart(self, restart: RestartKind) -> None:
         self.commit(True)
         if restart is RestartKind.CLEAN:
-            self.bench.shut_down()
+            self.harness.shut_down()
         else:
             # The checkpointed recovery point may be lower than the flushed end.
-            self.bench.recovery_point = min(self.bench.recovery_point, self.bench.log.flushed_end)
-        self.bench.log_start_offset = self.start
-        self.bench.reopen(restart)
-        assert self.bench.log.log_end_offset == self.end
+            self.harness.recovery_point = min(
+                self.harness.recovery_point, self.harness.log.flushed_end
+            )
+        self.harness.log_start_offset = self.start
+        self.harness.reopen(restart)
+        assert self.harness.log.log_end_offset == self.end
 
     @rule()
     def checkpoint(self) -> None:
         self.commit(True)
-        self.bench.recovery_point = self.bench.log.flushed_end
-        self.bench.log.save_indexes(self.bench.turn)
+        self.harness.recovery_point = self.harness.log.flushed_end
+        self.harness.log.save_indexes(self.harness.turn)
 
     @rule()
     def flush(self) -> None:
-        self.bench.log.syncs.flush(self.bench.turn)
+        self.harness.log.syncs.flush(self.harness.turn)
         self.commit(True)
-        assert self.bench.log.flushed_end == self.end
+        assert self.harness.log.flushed_end == self.end
 
     @rule(seed=st.none() | st.integers(0, 1 << 32))
     def lose_power(self, seed: int | None) -> None:
         """Lose all unsynced data, or a part that depends on `seed`: pages, names or half
         sectors."""
         self.commit(True)
-        flushed = self.bench.log.flushed_end
-        self.bench.recovery_point = min(self.bench.recovery_point, flushed)
-        self.bench.log_start_offset = self.start
-        self.bench.disk.lose_power(None if seed is None else Random(seed))
-        log = self.bench.reopen(RestartKind.LOSSY)
+        flushed = self.harness.log.flushed_end
+        self.harness.recovery_point = min(self.harness.recovery_point, flushed)
+        self.harness.log_start_offset = self.start
+        self.harness.disk.lose_power(None if seed is None else Random(seed))
+        log = self.harness.reopen(RestartKind.LOSSY)
         assert log.log_end_offset >= flushed, "no flushed record is lost"
         kept_entries = [entry for entry in self.entries if entry.end <= flushed]
         # Above that, any complete batches may be left, even ones that had been truncated.
@@ -235,28 +237,28 @@ class LogMachine(RuleBasedStateMachine):
     @rule(count=st.integers(1, 6), size=st.integers(0, 200), write_number=st.integers(0, 5))
     def fail_a_write(self, count: int, size: int, write_number: int) -> None:
         self.commit(True)
-        bench = self.bench
-        before = bench.log.producers.last_batches()
+        harness = self.harness
+        before = harness.log.producers.last_batches()
         for n in range(count):
-            bench.produce(batch(1, size=size, timestamp=WALL_MS + self.end + n), self.epoch)
-        paths = [op.path for op in bench.turn.disk if isinstance(op, Append)]
-        bench.disk.fail_next[paths[write_number % len(paths)]] = errno.ENOSPC
-        bench.commit()
-        log = bench.log
+            harness.produce(batch(1, size=size, timestamp=WALL_MS + self.end + n), self.epoch)
+        paths = [op.path for op in harness.turn.disk if isinstance(op, Append)]
+        harness.disk.fail_next[paths[write_number % len(paths)]] = errno.ENOSPC
+        harness.commit()
+        log = harness.log
         assert log.failure
         assert log.log_end_offset == log.written_end
-        assert not bench.failed
+        assert not harness.failed
         assert log.producers.last_batches() == before
-        bench.log_start_offset = self.start
-        bench.recovery_point = min(bench.recovery_point, log.flushed_end)
-        bench.disk.fail_next.clear()
-        assert bench.reopen(RestartKind.CRASH).log_end_offset == log.log_end_offset
+        harness.log_start_offset = self.start
+        harness.recovery_point = min(harness.recovery_point, log.flushed_end)
+        harness.disk.fail_next.clear()
+        assert harness.reopen(RestartKind.CRASH).log_end_offset == log.log_end_offset
         self._adopt(self.entries)
 
     def _adopt(self, kept_entries: list[Entry]) -> None:
         """Adopt the log's batches as the expected ones. They must begin with `kept_entries`."""
-        log = self.bench.log
-        content = self.bench.content()
+        log = self.harness.log
+        content = self.harness.content()
         self.start = log.log_start_offset
         self.end = log.log_end_offset
         self.entries = [
@@ -278,12 +280,12 @@ class LogMachine(RuleBasedStateMachine):
 
     @invariant()
     def marks(self) -> None:
-        log = self.bench.log
+        log = self.harness.log
         assert log.log_end_offset == self.end
         assert log.log_start_offset == self.start
         assert log.log_start_offset <= log.written_end <= log.log_end_offset
         assert log.flushed_end <= log.written_end
-        self.bench.recovery_point = min(self.bench.recovery_point, log.flushed_end)
+        self.harness.recovery_point = min(self.harness.recovery_point, log.flushed_end)
         live = [entry for entry in self.entries if entry.end > self.start]
         assert log.last_epoch == (live[-1].epoch if live else log.last_epoch)
         entries = log.epochs.entries()
@@ -294,7 +296,7 @@ class LogMachine(RuleBasedStateMachine):
 
     @rule(data=st.data())
     def read(self, data: st.DataObject) -> None:
-        log = self.bench.log
+        log = self.harness.log
         self.commit(True)
         offset = data.draw(st.integers(self.start, self.end))
         upto = data.draw(st.integers(self.start, self.end))
@@ -322,22 +324,22 @@ class LogMachine(RuleBasedStateMachine):
         ]
         timestamp = data.draw(st.integers(WALL_MS - 60, WALL_MS + 3 * self.end + 110))
         expected = next((record for record in live if record[1] >= timestamp), None)
-        assert self.bench.log.offset_for_timestamp(timestamp) == expected
+        assert self.harness.log.offset_for_timestamp(timestamp) == expected
 
     @rule()
     def producers_are_a_function_of_the_prefix(self) -> None:
         self.commit(True)
-        log = self.bench.log
+        log = self.harness.log
         before = log.producers.last_batches()
         rebuild_producers(log)
         assert log.producers.last_batches() == before
 
     @invariant()
     def what_is_on_disk_is_the_list(self) -> None:
-        if self.written != self.entries or self.bench.log.written_end != self.end:
+        if self.written != self.entries or self.harness.log.written_end != self.end:
             # A batch that was truncated and appended again may be the same, but not written yet.
             return
-        content = self.bench.content()
+        content = self.harness.content()
         assert content == b"".join(e.data for e in self.entries if e.end > self.start)
 
 
@@ -347,11 +349,11 @@ TestLogAgainstAList.pytestmark = [pytest.mark.extended]
 
 
 def test_read_records_returns_the_offsets_that_the_leader_assigned() -> None:
-    bench = Bench()
-    bench.produce(batch(3))
-    bench.produce(batch(2))
-    bench.commit()
-    data = bench.content()
+    harness = LogHarness()
+    harness.produce(batch(3))
+    harness.produce(batch(2))
+    harness.commit()
+    data = harness.content()
     assert [HEADER.unpack_from(data)[0]] == [0]
     offsets = [r.offset for at, _ in iter_batches(data) for r in read_records(data, at)]
     assert offsets == [0, 1, 2, 3, 4]

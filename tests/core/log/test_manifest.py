@@ -14,72 +14,72 @@ from kcluster.core.log import manifest
 from kcluster.core.log.leader_epochs import FILE_NAME as EPOCHS_FILE
 from kcluster.core.log.partition_log import RestartKind
 from kcluster.errors import CorruptLogError
-from tests.support.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
 from tests.support.core.log.compacting import compact, compacted_config, keyed, written
+from tests.support.core.log.harness import DIRECTORY, WALL_MS, LogHarness, batch
 from tests.support.core.log.transacting import end, read_committed, transactional
 
 MANIFEST = f"{DIRECTORY}/{manifest.FILE_NAME}"
 RESTARTS = [RestartKind.CLEAN, RestartKind.CRASH]
 
 
-def copy_of(bench: Bench) -> dict[str, bytes]:
-    return {path: bytes(file.data) for path, file in bench.disk.files.items()}
+def copy_of(harness: LogHarness) -> dict[str, bytes]:
+    return {path: bytes(file.data) for path, file in harness.disk.files.items()}
 
 
-def with_transactions() -> Bench:
+def with_transactions() -> LogHarness:
     """Return a closed log of three segments. Each has an aborted and a committed transaction."""
-    bench = Bench()
+    harness = LogHarness()
     for epoch in range(3):
-        bench.log.roll(bench.turn)
-        bench.produce(transactional(1, epoch, value=b"aborted"), epoch)
-        end(bench, 1, is_commit=False, leader_epoch=epoch)
-        bench.produce(transactional(2, epoch, value=b"committed"), epoch)
-        end(bench, 2, leader_epoch=epoch)
-        bench.commit()
-    bench.shut_down()
-    return bench
+        harness.log.roll(harness.turn)
+        harness.produce(transactional(1, epoch, value=b"aborted"), epoch)
+        end(harness, 1, is_commit=False, leader_epoch=epoch)
+        harness.produce(transactional(2, epoch, value=b"committed"), epoch)
+        end(harness, 2, leader_epoch=epoch)
+        harness.commit()
+    harness.shut_down()
+    return harness
 
 
-def committed_values(bench: Bench) -> list[bytes | None]:
-    bench.log.set_high_watermark(bench.log.log_end_offset)
-    return [record.value for record in read_committed(bench.log, bench.log.log_start_offset)]
+def committed_values(harness: LogHarness) -> list[bytes | None]:
+    harness.log.set_high_watermark(harness.log.log_end_offset)
+    return [record.value for record in read_committed(harness.log, harness.log.log_start_offset)]
 
 
 def test_a_start_after_a_clean_stop_checks_no_batch_and_writes_nothing() -> None:
-    bench = with_transactions()
-    before = copy_of(bench)
-    log = bench.reopen(RestartKind.CLEAN)
+    harness = with_transactions()
+    before = copy_of(harness)
+    log = harness.reopen(RestartKind.CLEAN)
     assert [segment.unchecked_size for segment in log.chain] == [s.size for s in log.chain]
-    log.manifest.write(bench.turn)
-    assert not bench.turn.disk
-    assert copy_of(bench) == before
+    log.manifest.write(harness.turn)
+    assert not harness.turn.disk
+    assert copy_of(harness) == before
 
 
 def test_a_log_without_a_manifest_is_read_once_and_reports_nothing() -> None:
-    bench = with_transactions()
+    harness = with_transactions()
     for path in (MANIFEST, f"{DIRECTORY}/{0:020}.txnindex"):
-        bench.disk.remove_durably(path)
-    log = bench.reopen(RestartKind.CLEAN)
+        harness.disk.remove_durably(path)
+    log = harness.reopen(RestartKind.CLEAN)
     assert [segment.unchecked_size for segment in log.chain] == [0, 0, 0]
-    assert committed_values(bench) == [b"committed"] * 3
+    assert committed_values(harness) == [b"committed"] * 3
     assert not log.repairs
-    bench.shut_down()
-    assert all(segment.unchecked_size for segment in bench.reopen(RestartKind.CLEAN).chain)
+    harness.shut_down()
+    assert all(segment.unchecked_size for segment in harness.reopen(RestartKind.CLEAN).chain)
 
 
 def test_a_manifest_that_lags_after_a_kill_is_no_damage() -> None:
-    bench = with_transactions()
-    bench.reopen(RestartKind.CLEAN)
-    bench.log.roll(bench.turn)
-    bench.produce(transactional(1, 3, value=b"aborted"), 3)
-    end(bench, 1, is_commit=False, leader_epoch=3)
-    bench.log.roll(bench.turn)
-    bench.commit()
-    assert bench.log.manifest.is_due
-    bench.recovery_point = bench.log.flushed_end
-    log = bench.reopen(RestartKind.CRASH)
+    harness = with_transactions()
+    harness.reopen(RestartKind.CLEAN)
+    harness.log.roll(harness.turn)
+    harness.produce(transactional(1, 3, value=b"aborted"), 3)
+    end(harness, 1, is_commit=False, leader_epoch=3)
+    harness.log.roll(harness.turn)
+    harness.commit()
+    assert harness.log.manifest.is_due
+    harness.recovery_point = harness.log.flushed_end
+    log = harness.reopen(RestartKind.CRASH)
     assert [bool(segment.unchecked_size) for segment in log.chain] == [True] * 3 + [False] * 2
-    assert committed_values(bench) == [b"committed"] * 3
+    assert committed_values(harness) == [b"committed"] * 3
     assert (log.repairs, log.needs_copy) == ([], False)
 
 
@@ -88,87 +88,87 @@ def test_a_manifest_that_lags_after_a_kill_is_no_damage() -> None:
 def test_a_missing_or_empty_transaction_index_is_rebuilt_and_reported(
     restart: RestartKind, content: bytes | None
 ) -> None:
-    bench = with_transactions()
+    harness = with_transactions()
     path = f"{DIRECTORY}/{4:020}.txnindex"
-    original = copy_of(bench)[path]
-    bench.disk.remove_durably(path)
+    original = copy_of(harness)[path]
+    harness.disk.remove_durably(path)
     if content is not None:
-        bench.disk.write_durably(path, content)
-    log = bench.reopen(restart)
-    assert committed_values(bench) == [b"committed"] * 3
-    assert copy_of(bench)[path] == original
+        harness.disk.write_durably(path, content)
+    log = harness.reopen(restart)
+    assert committed_values(harness) == [b"committed"] * 3
+    assert copy_of(harness)[path] == original
     assert [repair.partition(" was rebuilt")[0] for repair in log.repairs] == [path]
     assert log.chain.items[0].unchecked_size, "the segment before it is not read"
 
 
 def test_damage_in_a_segment_that_is_read_for_a_missing_index_is_not_cut_off_silently() -> None:
-    bench = with_transactions()
-    bench.recovery_point = 0
-    bench.disk.remove_durably(f"{DIRECTORY}/{4:020}.txnindex")
-    bench.disk.files[f"{DIRECTORY}/{8:020}.log"].data[-1] ^= 1
+    harness = with_transactions()
+    harness.recovery_point = 0
+    harness.disk.remove_durably(f"{DIRECTORY}/{4:020}.txnindex")
+    harness.disk.files[f"{DIRECTORY}/{8:020}.log"].data[-1] ^= 1
     with pytest.raises(CorruptLogError, match="wrong CRC"):
-        bench.reopen(RestartKind.CLEAN)
+        harness.reopen(RestartKind.CLEAN)
 
 
 @pytest.mark.parametrize("restart", RESTARTS)
 def test_an_old_file_of_leader_epochs_cuts_no_records(restart: RestartKind) -> None:
-    bench = Bench()
-    bench.produce(epoch=0)
-    bench.commit()
-    earlier = copy_of(bench)
-    bench.produce(epoch=3)
-    bench.shut_down()
+    harness = LogHarness()
+    harness.produce(epoch=0)
+    harness.commit()
+    earlier = copy_of(harness)
+    harness.produce(epoch=3)
+    harness.shut_down()
     path = f"{DIRECTORY}/{EPOCHS_FILE}"
-    bench.disk.write_durably(path, earlier[path])
-    assert bench.reopen(restart).epochs.entries() == [(0, 0), (3, 1)]
+    harness.disk.write_durably(path, earlier[path])
+    assert harness.reopen(restart).epochs.entries() == [(0, 0), (3, 1)]
 
 
 def test_an_old_snapshot_opens_no_transaction_whose_marker_was_truncated_and_rewritten() -> None:
-    bench = Bench()
-    bench.produce(transactional(1))
-    bench.log.roll(bench.turn)
-    bench.commit()
-    path = bench.log.snapshots.path(1)
-    earlier = copy_of(bench)[path]
-    bench.log.truncate_to(bench.turn, 0)
-    bench.produce(epoch=1)
-    bench.log.roll(bench.turn)
-    bench.shut_down()
-    original = copy_of(bench)[path]
-    bench.disk.write_durably(path, earlier)
-    assert not bench.reopen(RestartKind.CLEAN).producers.transactions.open
-    assert copy_of(bench)[path] == original
+    harness = LogHarness()
+    harness.produce(transactional(1))
+    harness.log.roll(harness.turn)
+    harness.commit()
+    path = harness.log.snapshots.path(1)
+    earlier = copy_of(harness)[path]
+    harness.log.truncate_to(harness.turn, 0)
+    harness.produce(epoch=1)
+    harness.log.roll(harness.turn)
+    harness.shut_down()
+    original = copy_of(harness)[path]
+    harness.disk.write_durably(path, earlier)
+    assert not harness.reopen(RestartKind.CLEAN).producers.transactions.open
+    assert copy_of(harness)[path] == original
 
 
 def test_a_log_that_is_shorter_than_at_its_clean_stop_is_damaged() -> None:
-    bench = Bench()
-    bench.produce()
-    size = bench.log.size_bytes
-    bench.produce()
-    bench.shut_down()
-    bench.recovery_point = 0
-    del bench.disk.files[bench.log.chain.active.path].data[size:]
+    harness = LogHarness()
+    harness.produce()
+    size = harness.log.size_bytes
+    harness.produce()
+    harness.shut_down()
+    harness.recovery_point = 0
+    del harness.disk.files[harness.log.chain.active.path].data[size:]
     with pytest.raises(CorruptLogError, match="ends at 1, but was closed at 2"):
-        bench.reopen(RestartKind.CLEAN)
+        harness.reopen(RestartKind.CLEAN)
 
 
 # --- the log start offset -------------------------------------------------------------------
 
 
-def trimmed_twice() -> tuple[Bench, dict[str, bytes]]:
+def trimmed_twice() -> tuple[LogHarness, dict[str, bytes]]:
     """Return a closed log of one segment that starts at 5, and its files when it started at 2."""
-    bench = Bench()
+    harness = LogHarness()
     for _ in range(10):
-        bench.produce()
-    bench.commit()
-    bench.log.set_high_watermark(10)
-    bench.log.advance_log_start(bench.turn, 2)
-    bench.commit()
-    earlier = copy_of(bench)
-    bench.log.advance_log_start(bench.turn, 5)
-    bench.shut_down()
-    bench.log_start_offset = 5
-    return bench, earlier
+        harness.produce()
+    harness.commit()
+    harness.log.set_high_watermark(10)
+    harness.log.advance_log_start(harness.turn, 2)
+    harness.commit()
+    earlier = copy_of(harness)
+    harness.log.advance_log_start(harness.turn, 5)
+    harness.shut_down()
+    harness.log_start_offset = 5
+    return harness, earlier
 
 
 @pytest.mark.parametrize("restart", RESTARTS)
@@ -176,9 +176,9 @@ def trimmed_twice() -> tuple[Bench, dict[str, bytes]]:
 def test_a_wrong_checkpoint_neither_restores_nor_deletes_records(
     restart: RestartKind, checkpointed: int
 ) -> None:
-    bench, _ = trimmed_twice()
-    bench.log_start_offset = checkpointed
-    log = bench.reopen(restart)
+    harness, _ = trimmed_twice()
+    harness.log_start_offset = checkpointed
+    log = harness.reopen(restart)
     assert (log.log_start_offset, log.log_end_offset) == (5, 10)
     may_lag = restart is RestartKind.CRASH and checkpointed < 5
     assert len(log.repairs) == (0 if may_lag else 1)
@@ -186,61 +186,61 @@ def test_a_wrong_checkpoint_neither_restores_nor_deletes_records(
 
 @pytest.mark.parametrize("name", [manifest.FILE_NAME, EPOCHS_FILE])
 def test_the_checkpoint_and_one_file_outvote_the_other_file(name: str) -> None:
-    bench, earlier = trimmed_twice()
+    harness, earlier = trimmed_twice()
     path = f"{DIRECTORY}/{name}"
     # The second restart shows that recovery has kept all three votes.
     for _ in range(2):
-        bench.disk.write_durably(path, earlier[path])
-        assert bench.reopen(RestartKind.CRASH).log_start_offset == 5
+        harness.disk.write_durably(path, earlier[path])
+        assert harness.reopen(RestartKind.CRASH).log_start_offset == 5
 
 
 def test_after_a_power_failure_the_checkpoint_alone_has_the_log_start() -> None:
-    bench, earlier = trimmed_twice()
+    harness, earlier = trimmed_twice()
     for name in (manifest.FILE_NAME, EPOCHS_FILE):
-        bench.disk.write_durably(f"{DIRECTORY}/{name}", earlier[f"{DIRECTORY}/{name}"])
-    assert bench.reopen(RestartKind.LOSSY).log_start_offset == 5
+        harness.disk.write_durably(f"{DIRECTORY}/{name}", earlier[f"{DIRECTORY}/{name}"])
+    assert harness.reopen(RestartKind.LOSSY).log_start_offset == 5
 
 
 # --- files that only another replica can replace --------------------------------------------
 
 
-def with_old_compacted_segment() -> Bench:
-    bench = Bench(compacted_config(segment_bytes=100))
-    written(bench, keyed((b"a", b"old"), (b"b", b"old")), keyed((b"a", None)))
-    earlier = copy_of(bench)
-    compact(bench)
-    bench.shut_down()
-    path = bench.log.chain.items[0].path
-    bench.disk.write_durably(path, earlier[path])
-    return bench
+def with_old_compacted_segment() -> LogHarness:
+    harness = LogHarness(compacted_config(segment_bytes=100))
+    written(harness, keyed((b"a", b"old"), (b"b", b"old")), keyed((b"a", None)))
+    earlier = copy_of(harness)
+    compact(harness)
+    harness.shut_down()
+    path = harness.log.chain.items[0].path
+    harness.disk.write_durably(path, earlier[path])
+    return harness
 
 
-def with_segment_of_another_topic() -> Bench:
-    bench = Bench()
-    bench.produce(batch(timestamp=WALL_MS))
-    bench.commit()
-    bench.shut_down()
+def with_segment_of_another_topic() -> LogHarness:
+    harness = LogHarness()
+    harness.produce(batch(timestamp=WALL_MS))
+    harness.commit()
+    harness.shut_down()
     other = batch(timestamp=WALL_MS - 1, leader_epoch=0)
-    bench.disk.write_durably(bench.log.chain.active.path, bytes(other))
-    return bench
+    harness.disk.write_durably(harness.log.chain.active.path, bytes(other))
+    return harness
 
 
-def without_snapshot_of_deleted_batches() -> Bench:
-    bench = Bench()
-    written(bench, batch(producer_id=7, producer_epoch=0, base_sequence=0))
-    bench.log.advance_log_start(bench.turn, 1)
-    bench.shut_down()
-    bench.log_start_offset = 1
-    bench.disk.remove_durably(bench.log.snapshots.path(1))
-    return bench
+def without_snapshot_of_deleted_batches() -> LogHarness:
+    harness = LogHarness()
+    written(harness, batch(producer_id=7, producer_epoch=0, base_sequence=0))
+    harness.log.advance_log_start(harness.turn, 1)
+    harness.shut_down()
+    harness.log_start_offset = 1
+    harness.disk.remove_durably(harness.log.snapshots.path(1))
+    return harness
 
 
-def with_first_snapshot_of_another_log() -> Bench:
-    other = Bench()
+def with_first_snapshot_of_another_log() -> LogHarness:
+    other = LogHarness()
     other.produce(batch(producer_id=8, producer_epoch=0, base_sequence=0))
-    bench = without_snapshot_of_deleted_batches()
-    bench.disk.write_durably(bench.log.snapshots.path(1), other.log.producers.encode())
-    return bench
+    harness = without_snapshot_of_deleted_batches()
+    harness.disk.write_durably(harness.log.snapshots.path(1), other.log.producers.encode())
+    return harness
 
 
 @pytest.mark.parametrize("restart", RESTARTS)
@@ -254,18 +254,18 @@ def with_first_snapshot_of_another_log() -> Bench:
     ],
 )
 def test_a_log_keeps_its_records_and_asks_for_a_copy_until_it_is_emptied(
-    restart: RestartKind, damaged: Callable[[], Bench]
+    restart: RestartKind, damaged: Callable[[], LogHarness]
 ) -> None:
-    bench = damaged()
-    end_offset = bench.log.log_end_offset
+    harness = damaged()
+    end_offset = harness.log.log_end_offset
     for _ in range(2):
-        log = bench.reopen(restart)
+        log = harness.reopen(restart)
         assert (log.needs_copy, log.log_end_offset) == (True, end_offset)
-        bench.shut_down()
-    bench.log.truncate_fully(bench.turn, end_offset)
-    bench.commit()
-    bench.log_start_offset = end_offset
-    assert not bench.reopen(restart).needs_copy
+        harness.shut_down()
+    harness.log.truncate_fully(harness.turn, end_offset)
+    harness.commit()
+    harness.log_start_offset = end_offset
+    assert not harness.reopen(restart).needs_copy
 
 
 def test_each_changed_byte_of_a_manifest_is_noticed() -> None:

@@ -15,7 +15,7 @@ from kcluster.core.log.partition_log import RestartKind
 from kcluster.core.turn import Append, Sync, SyncCompleted
 from kcluster.sim.disk import PendingSync
 from kcluster.wire.records.batches import iter_batches
-from tests.support.core.log.bench import Bench, batch
+from tests.support.core.log.harness import LogHarness, batch
 from tests.support.seeds import quick_first
 
 LIVES = 750
@@ -27,7 +27,7 @@ Epochs = list[int]
 """The epoch of the record at each offset. Offset and epoch together identify a record."""
 
 
-class Life(Bench):
+class Life(LogHarness):
     def __init__(self, random: Random) -> None:
         self.random = random
         self.on_their_way: list[tuple[Sync, PendingSync | None]] = []

@@ -17,8 +17,8 @@ from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import RestartKind
 from kcluster.core.log.producers import BATCHES_KEPT
 from kcluster.errors import ApiError, ErrorCode
-from tests.support.core.log.bench import Bench, batch
 from tests.support.core.log.examples import EXAMPLES
+from tests.support.core.log.harness import LogHarness, batch
 
 WRAP = 1 << 31
 LAST = WRAP - 1
@@ -54,7 +54,7 @@ class ProducerMachine(RuleBasedStateMachine):
 
     @initialize(segment_bytes=st.sampled_from([200, 400, 5000]))
     def make(self, segment_bytes: int) -> None:
-        self.bench = Bench(LogConfig(segment_bytes=segment_bytes, retention_ms=-1))
+        self.harness = LogHarness(LogConfig(segment_bytes=segment_bytes, retention_ms=-1))
 
     def _produce(self, producer_id: int, epoch: int, sequence: int, count: int) -> None:
         """Append a batch, and compare the outcome with the dict."""
@@ -76,7 +76,7 @@ class ProducerMachine(RuleBasedStateMachine):
                 expected = copies[0] if copies else ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
         data = batch(count, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence)
         try:
-            appended = self.bench.produce(data, self.leader_epoch)
+            appended = self.harness.produce(data, self.leader_epoch)
         except ApiError as error:
             assert error.code == expected
             return
@@ -116,25 +116,25 @@ class ProducerMachine(RuleBasedStateMachine):
 
     @rule(count=st.integers(1, 3))
     def produce_without_an_id(self, count: int) -> None:
-        assert self.bench.produce(batch(count), self.leader_epoch).base_offset == self.end
+        assert self.harness.produce(batch(count), self.leader_epoch).base_offset == self.end
         self.end += count
 
     @rule()
     def commit(self) -> None:
-        self.bench.commit()
+        self.harness.commit()
 
     @rule()
     def roll(self) -> None:
         """Begin a new segment, which also writes a snapshot of the producers."""
-        self.bench.log.roll(self.bench.turn)
+        self.harness.log.roll(self.harness.turn)
 
     @precondition(lambda self: self.written)
     @rule(data=st.data())
     def truncate(self, data: st.DataObject) -> None:
         cut = data.draw(st.sampled_from(self.written)).base_offset
-        self.bench.log.truncate_to(self.bench.turn, cut)
+        self.harness.log.truncate_to(self.harness.turn, cut)
         # After a truncation, nothing is appended before it is synced to disk.
-        self.bench.commit()
+        self.harness.commit()
         self.written = [batch for batch in self.written if batch.base_offset < cut]
         self.end = cut
         self.leader_epoch += 1
@@ -146,17 +146,17 @@ class ProducerMachine(RuleBasedStateMachine):
     )
     def come_back(self, restart: RestartKind, loses_snapshots: bool, damages: bool) -> None:
         """Restart. Lost or damaged snapshots do not change the state."""
-        bench = self.bench
-        bench.commit()
+        harness = self.harness
+        harness.commit()
         if restart is RestartKind.CLEAN:
-            bench.shut_down()
-        bench.recovery_point = min(bench.recovery_point, bench.log.flushed_end)
-        for name in [name for name in bench.disk.files if name.endswith(".snapshot")]:
+            harness.shut_down()
+        harness.recovery_point = min(harness.recovery_point, harness.log.flushed_end)
+        for name in [name for name in harness.disk.files if name.endswith(".snapshot")]:
             if loses_snapshots:
-                del bench.disk.files[name]
+                del harness.disk.files[name]
             elif damages:
-                bench.disk.files[name].data[-1] ^= 1
-        assert bench.reopen(restart).log_end_offset == self.end
+                harness.disk.files[name].data[-1] ^= 1
+        assert harness.reopen(restart).log_end_offset == self.end
 
     @invariant()
     def state_is_a_function_of_the_prefix(self) -> None:
@@ -177,7 +177,7 @@ class ProducerMachine(RuleBasedStateMachine):
         }
         expected_batches = {
             producer_id: (epoch, [batch[:4] for batch in batches])
-            for producer_id, (epoch, batches) in self.bench.log.producers.last_batches().items()
+            for producer_id, (epoch, batches) in self.harness.log.producers.last_batches().items()
         }
         assert expected_batches == expected
         assert list(expected_batches) == list(expected), "the order is that of the last appends"

@@ -8,22 +8,22 @@ from kcluster.core.log.partition_log import RestartKind
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.wire.records.batch_header import Field
 from kcluster.wire.records.batch_rewriting import empty_batch
-from tests.support.core.log.bench import Bench, batch
+from tests.support.core.log.harness import LogHarness, batch
 
 BATCH_BYTES = len(batch(3))
 ALL_BYTES = 1 << 20
 
 
-def two_segments() -> Bench:
+def two_segments() -> LogHarness:
     """Return a log with batches of three records: 0 and 3 in one segment, 6 and 9 in the next."""
-    bench = Bench()
-    bench.produce(batch(3))
-    bench.produce(batch(3))
-    bench.log.roll(bench.turn)
-    bench.produce(batch(3))
-    bench.produce(batch(3))
-    bench.commit()
-    return bench
+    harness = LogHarness()
+    harness.produce(batch(3))
+    harness.produce(batch(3))
+    harness.log.roll(harness.turn)
+    harness.produce(batch(3))
+    harness.produce(batch(3))
+    harness.commit()
+    return harness
 
 
 # --- the limit of offsets -------------------------------------------------------------------
@@ -75,19 +75,19 @@ def test_a_read_returns_the_batches_that_fit_into_its_bytes(
 
 
 def test_a_read_from_the_middle_of_a_segment_keeps_both_limits() -> None:
-    bench = Bench()
+    harness = LogHarness()
     for _ in range(5):
-        bench.produce(batch(3))
-    bench.commit()
+        harness.produce(batch(3))
+    harness.commit()
     max_bytes = 2 * BATCH_BYTES
-    assert bench.log.read(6, max_bytes, upto=9, at_least_one=False).next_offset == 9
-    assert bench.log.read(6, max_bytes, upto=15, at_least_one=False).next_offset == 12
+    assert harness.log.read(6, max_bytes, upto=9, at_least_one=False).next_offset == 9
+    assert harness.log.read(6, max_bytes, upto=15, at_least_one=False).next_offset == 12
 
 
 def test_a_read_that_just_fits_does_not_skip_the_batches_of_the_current_turn() -> None:
-    bench = two_segments()
-    bench.produce(batch(3))
-    result = bench.log.read(6, 2 * BATCH_BYTES, upto=15)
+    harness = two_segments()
+    harness.produce(batch(3))
+    result = harness.log.read(6, 2 * BATCH_BYTES, upto=15)
     assert result.size == 2 * BATCH_BYTES
     assert result.next_offset == 12
 
@@ -103,15 +103,15 @@ def test_a_batch_that_exceeds_the_bytes_is_returned_only_on_demand() -> None:
 
 
 def test_a_follower_leaves_out_empty_batches_only_at_the_start_of_a_read() -> None:
-    bench = Bench()
-    bench.replicate(empty_batch(0, 4, leader_epoch=0))
+    harness = LogHarness()
+    harness.replicate(empty_batch(0, 4, leader_epoch=0))
     records = batch(3, base_offset=5, leader_epoch=0)
-    bench.replicate(records)
-    bench.log.roll(bench.turn)
+    harness.replicate(records)
+    harness.log.roll(harness.turn)
     later = empty_batch(8, 9, leader_epoch=0) + batch(base_offset=10, leader_epoch=0)
-    bench.replicate(later)
-    bench.commit()
-    result = bench.log.read(0, ALL_BYTES, upto=11, skips_empty=True)
+    harness.replicate(later)
+    harness.commit()
+    result = harness.log.read(0, ALL_BYTES, upto=11, skips_empty=True)
     assert (result.first_offset, result.next_offset) == (5, 11)
     assert result.size == len(records) + len(later)
 
@@ -120,28 +120,28 @@ def test_a_follower_leaves_out_empty_batches_only_at_the_start_of_a_read() -> No
 
 
 def test_a_file_that_has_lost_its_end_takes_the_log_offline() -> None:
-    bench = two_segments()
-    del bench.disk.files[bench.log.chain.active.path].data[-1]
+    harness = two_segments()
+    del harness.disk.files[harness.log.chain.active.path].data[-1]
     with pytest.raises(CorruptLogError):
-        bench.log.read_bytes(9, ALL_BYTES, upto=12)
-    assert bench.log.failure
-    assert bench.log.is_damaged
+        harness.log.read_bytes(9, ALL_BYTES, upto=12)
+    assert harness.log.failure
+    assert harness.log.is_damaged
 
 
 def test_a_damaged_header_takes_the_log_offline() -> None:
-    bench = two_segments()
-    bench.disk.files[bench.log.chain.active.path].data[BATCH_BYTES:] = bytes(BATCH_BYTES)
+    harness = two_segments()
+    harness.disk.files[harness.log.chain.active.path].data[BATCH_BYTES:] = bytes(BATCH_BYTES)
     with pytest.raises(CorruptLogError):
-        list(bench.log.headers(0, upto=12))
-    assert bench.log.failure
-    assert bench.log.is_damaged
+        list(harness.log.headers(0, upto=12))
+    assert harness.log.failure
+    assert harness.log.is_damaged
 
 
 def test_damage_that_the_check_of_a_segment_finds_takes_the_log_offline() -> None:
-    bench = two_segments()
-    bench.shut_down()
-    bench.disk.files[bench.log.chain.items[0].path].data[-1] ^= 1
-    log = bench.reopen(RestartKind.CLEAN)
+    harness = two_segments()
+    harness.shut_down()
+    harness.disk.files[harness.log.chain.items[0].path].data[-1] ^= 1
+    log = harness.reopen(RestartKind.CLEAN)
     with pytest.raises(CorruptLogError):
         log.verify_segment(0)
     assert log.failure

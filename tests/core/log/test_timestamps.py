@@ -12,7 +12,7 @@ from kcluster.core.log.partition_log import RestartKind
 from kcluster.errors import CorruptLogError
 from kcluster.wire.records.batch_rewriting import empty_batch
 from kcluster.wire.records.batches import Record, build_batch
-from tests.support.core.log.bench import Bench, batch
+from tests.support.core.log.harness import LogHarness, batch
 
 
 class Emptied(NamedTuple):
@@ -25,13 +25,13 @@ Timestamps = list[int]
 """The timestamps of the records of one batch."""
 
 
-def append(bench: Bench, timestamps: Timestamps | Emptied) -> None:
-    offset = bench.log.log_end_offset
+def append(harness: LogHarness, timestamps: Timestamps | Emptied) -> None:
+    offset = harness.log.log_end_offset
     if isinstance(timestamps, Emptied):
-        bench.replicate(empty_batch(offset, offset, 0, timestamps.max_timestamp))
+        harness.replicate(empty_batch(offset, offset, 0, timestamps.max_timestamp))
     else:
         records = [Record(b"v", timestamp=timestamp) for timestamp in timestamps]
-        bench.replicate(build_batch(records, base_offset=offset, leader_epoch=0))
+        harness.replicate(build_batch(records, base_offset=offset, leader_epoch=0))
 
 
 SEGMENTS: dict[str, list[list[Timestamps | Emptied]]] = {
@@ -47,17 +47,17 @@ SEGMENTS: dict[str, list[list[Timestamps | Emptied]]] = {
 
 @pytest.mark.parametrize("name", SEGMENTS)
 def test_lookups_agree_with_the_records_wherever_the_log_starts(name: str) -> None:
-    bench = Bench()
-    log = bench.log
+    harness = LogHarness()
+    log = harness.log
     for batches in SEGMENTS[name]:
         for timestamps in batches:
-            append(bench, timestamps)
-        log.roll(bench.turn)
-    bench.commit()
+            append(harness, timestamps)
+        log.roll(harness.turn)
+    harness.commit()
     log.set_high_watermark(log.log_end_offset)
     for start in range(log.log_end_offset + 1):
-        log.advance_log_start(bench.turn, start)
-        bench.commit()
+        log.advance_log_start(harness.turn, start)
+        harness.commit()
         records = log.read_records(start, log.log_end_offset)
         stamped = [(record.offset, record.timestamp) for record in records if record.timestamp >= 0]
         largest = max(stamped, key=lambda record: record[1], default=(-1, -1))
@@ -77,24 +77,24 @@ def test_the_largest_timestamp_ignores_the_batches_of_the_current_turn(
     written: list[int], largest: tuple[int, int], index_interval_bytes: int
 ) -> None:
     """A broker may handle Produce and ListOffsets in one turn."""
-    bench = Bench(LogConfig(index_interval_bytes=index_interval_bytes))
-    append(bench, [2])
-    bench.log.roll(bench.turn)
+    harness = LogHarness(LogConfig(index_interval_bytes=index_interval_bytes))
+    append(harness, [2])
+    harness.log.roll(harness.turn)
     for timestamp in written:
-        append(bench, [timestamp])
-    bench.commit()
+        append(harness, [timestamp])
+    harness.commit()
     for timestamp in (7, 8, 9):
-        append(bench, [timestamp])
-        assert bench.log.max_timestamp() == largest
-        assert bench.log.offset_for_timestamp(timestamp) is None
+        append(harness, [timestamp])
+        assert harness.log.max_timestamp() == largest
+        assert harness.log.offset_for_timestamp(timestamp) is None
 
 
 def test_a_lookup_in_a_damaged_batch_takes_the_log_offline() -> None:
-    bench = Bench()
-    bench.produce(batch(3))
-    bench.shut_down()
-    bench.disk.files[bench.log.chain.active.path].data[-2] ^= 1
-    log = bench.reopen(RestartKind.CLEAN)
+    harness = LogHarness()
+    harness.produce(batch(3))
+    harness.shut_down()
+    harness.disk.files[harness.log.chain.active.path].data[-2] ^= 1
+    log = harness.reopen(RestartKind.CLEAN)
     with pytest.raises(CorruptLogError):
         log.offset_for_timestamp(0)
     assert log.failure

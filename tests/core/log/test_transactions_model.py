@@ -13,9 +13,9 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from kcluster.core.log.partition_log import RestartKind
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch
-from tests.support.core.log.bench import WALL_MS, Bench
 from tests.support.core.log.compacting import compact, compacted_config
 from tests.support.core.log.examples import EXAMPLES
+from tests.support.core.log.harness import WALL_MS, LogHarness
 from tests.support.core.log.transacting import end, read_committed
 
 PRODUCERS = st.integers(1, 3)
@@ -87,7 +87,9 @@ class TransactionMachine(RuleBasedStateMachine):
 
     @initialize(segment_bytes=st.sampled_from([200, 500, 5000]))
     def make(self, segment_bytes: int) -> None:
-        self.bench = Bench(compacted_config(segment_bytes=segment_bytes, delete_retention_ms=0))
+        self.harness = LogHarness(
+            compacted_config(segment_bytes=segment_bytes, delete_retention_ms=0)
+        )
 
     @property
     def state(self) -> State:
@@ -96,7 +98,7 @@ class TransactionMachine(RuleBasedStateMachine):
     def _add(self, entry: Entry) -> None:
         self.entries.append(entry)
         self.end = entry.end
-        self.bench.commit()
+        self.harness.commit()
 
     # --- steps ----------------------------------------------------------------------------
 
@@ -128,7 +130,7 @@ class TransactionMachine(RuleBasedStateMachine):
             attributes=TRANSACTIONAL if is_transactional else 0,
         )
         try:
-            appended = self.bench.produce(data, self.leader_epoch)
+            appended = self.harness.produce(data, self.leader_epoch)
         except ApiError as error:
             assert error.code == ErrorCode.INVALID_TXN_STATE
             assert producer in state.open
@@ -174,7 +176,7 @@ class TransactionMachine(RuleBasedStateMachine):
             expected = ErrorCode.INVALID_PRODUCER_EPOCH
         try:
             end(
-                self.bench,
+                self.harness,
                 producer,
                 is_commit=is_commit,
                 epoch=epoch,
@@ -226,20 +228,20 @@ class TransactionMachine(RuleBasedStateMachine):
 
     def _commit_up_to(self, high_watermark: int) -> None:
         self.high_watermark = high_watermark
-        self.bench.log.set_high_watermark(high_watermark)
+        self.harness.log.set_high_watermark(high_watermark)
 
     @rule()
     def roll(self) -> None:
-        self.bench.log.roll(self.bench.turn)
-        self.bench.commit()
+        self.harness.log.roll(self.harness.turn)
+        self.harness.commit()
 
     @precondition(lambda self: self.end > self.high_watermark)
     @rule(data=st.data())
     def truncate(self, data: st.DataObject) -> None:
         bases = [entry.base for entry in self.entries if entry.base >= self.high_watermark]
         cut = data.draw(st.sampled_from(bases))
-        self.bench.log.truncate_to(self.bench.turn, cut)
-        self.bench.commit()
+        self.harness.log.truncate_to(self.harness.turn, cut)
+        self.harness.commit()
         self.entries = [entry for entry in self.entries if entry.base < cut]
         self.end = cut
         self.leader_epoch += 1
@@ -248,8 +250,8 @@ class TransactionMachine(RuleBasedStateMachine):
     def delete_records(self, data: st.DataObject) -> None:
         """As for DeleteRecords, up to the high watermark, also within a transaction."""
         start = data.draw(st.integers(self.start, self.high_watermark))
-        self.bench.log.advance_log_start(self.bench.turn, start)
-        self.bench.commit()
+        self.harness.log.advance_log_start(self.harness.turn, start)
+        self.harness.commit()
         self.start = start
 
     @rule(commits=st.booleans())
@@ -257,7 +259,7 @@ class TransactionMachine(RuleBasedStateMachine):
         if commits:
             self._commit_up_to(self.end)
             self.roll()
-        self.is_compacted |= compact(self.bench) is not None
+        self.is_compacted |= compact(self.harness) is not None
         self.read_everything()
 
     @rule(
@@ -266,19 +268,19 @@ class TransactionMachine(RuleBasedStateMachine):
         damages_indexes=st.booleans(),
     )
     def come_back(self, restart: RestartKind, loses_snapshots: bool, damages_indexes: bool) -> None:
-        bench = self.bench
+        harness = self.harness
         if restart is RestartKind.CLEAN:
-            bench.shut_down()
-        bench.recovery_point = min(bench.recovery_point, bench.log.flushed_end)
-        bench.log_start_offset = self.start
+            harness.shut_down()
+        harness.recovery_point = min(harness.recovery_point, harness.log.flushed_end)
+        harness.log_start_offset = self.start
         if loses_snapshots and not self.start:
             # They are the only source for what deleted batches have said about producers.
-            for name in [name for name in bench.disk.files if name.endswith(".snapshot")]:
-                del bench.disk.files[name]
+            for name in [name for name in harness.disk.files if name.endswith(".snapshot")]:
+                del harness.disk.files[name]
         if damages_indexes:
-            for name in [name for name in bench.disk.files if name.endswith(".txnindex")]:
-                del bench.disk.files[name].data[-5:]
-        log = bench.reopen(restart)
+            for name in [name for name in harness.disk.files if name.endswith(".txnindex")]:
+                del harness.disk.files[name].data[-5:]
+        log = harness.reopen(restart)
         assert log.log_end_offset == self.end
         log.set_high_watermark(self.high_watermark)
 
@@ -286,7 +288,7 @@ class TransactionMachine(RuleBasedStateMachine):
 
     @invariant()
     def open_transactions_are_a_function_of_the_log(self) -> None:
-        assert self.bench.log.producers.transactions.open == self.state.open
+        assert self.harness.log.producers.transactions.open == self.state.open
 
     @invariant()
     def last_stable_offset_passes_no_transaction_whose_marker_may_be_lost(self) -> None:
@@ -299,14 +301,14 @@ class TransactionMachine(RuleBasedStateMachine):
             max(state.first_unstable, self.start)
             for state in (self.state, State(kept_entries, self.high_watermark))
         )
-        assert lowest <= self.bench.log.last_stable_offset <= highest
+        assert lowest <= self.harness.log.last_stable_offset <= highest
 
     @rule(data=st.data(), max_bytes=st.sampled_from([1, 300, 1 << 20]))
     def read(self, data: st.DataObject, max_bytes: int) -> None:
         self._read(data.draw(st.integers(self.start, self.high_watermark)), max_bytes)
 
     def _read(self, offset: int, max_bytes: int) -> None:
-        log = self.bench.log
+        log = self.harness.log
         records_by_offset = {
             r.offset: (r.key, r.value) for r in read_committed(log, offset, max_bytes)
         }

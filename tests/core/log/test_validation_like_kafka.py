@@ -20,7 +20,7 @@ from kcluster.wire.records.batches import (
     read_records,
 )
 from kcluster.wire.records.compression import Compression, compress
-from tests.support.core.log.bench import WALL_MS, Bench, batch, forged
+from tests.support.core.log.harness import WALL_MS, LogHarness, batch, forged
 
 every_codec = pytest.mark.parametrize("codec", list(Compression), ids=lambda c: c.name.lower())
 INVALID = ErrorCode.INVALID_RECORD
@@ -42,18 +42,18 @@ def holding(packed: bytes, count: int, codec: Compression) -> bytearray:
     return forged(data, length=length, count=count, last_offset_delta=count - 1, attributes=codec)
 
 
-def strict(config: LogConfig | None = None) -> Bench:
-    bench = Bench(config)
-    bench.log.is_like_kafka = True
-    return bench
+def strict(config: LogConfig | None = None) -> LogHarness:
+    harness = LogHarness(config)
+    harness.log.is_like_kafka = True
+    return harness
 
 
-def code_of(bench: Bench, data: bytearray) -> ErrorCode:
-    before = bench.log.log_end_offset
+def code_of(harness: LogHarness, data: bytearray) -> ErrorCode:
+    before = harness.log.log_end_offset
     try:
-        bench.produce(bytearray(data))
+        harness.produce(bytearray(data))
     except ApiError as error:
-        assert bench.log.log_end_offset == before
+        assert harness.log.log_end_offset == before
         return error.code
     return ErrorCode.NONE
 
@@ -75,7 +75,7 @@ WRONG = {
 def test_a_batch_with_a_malformed_record_is_refused(name: str, codec: Compression) -> None:
     body, count = WRONG[name]
     data = holding(compress(body, codec), count, codec)
-    assert (code_of(Bench(), data), code_of(strict(), data)) == (0, INVALID)
+    assert (code_of(LogHarness(), data), code_of(strict(), data)) == (0, INVALID)
     assert code_of(strict(LogConfig(is_log_append_time=True)), data) == INVALID
 
 
@@ -83,14 +83,14 @@ def test_a_batch_with_a_malformed_record_is_refused(name: str, codec: Compressio
 def test_compressed_bytes_that_cannot_be_read_are_refused(codec: Compression) -> None:
     for packed in (b"garbage" * 5, compress(record(), codec)[:-5]):
         data = holding(packed, 1, codec)
-        assert code_of(Bench(), data) == 0
+        assert code_of(LogHarness(), data) == 0
         assert code_of(strict(), data) == ErrorCode.UNKNOWN_SERVER_ERROR
 
 
 @every_codec
 def test_a_record_in_the_future_is_named_whatever_the_header_says(codec: Compression) -> None:
     data = holding(compress(record() + record(delta=1, later_ms=3_600_001), codec), 2, codec)
-    assert code_of(Bench(), data) == 0
+    assert code_of(LogHarness(), data) == 0
     with pytest.raises(InvalidRecords) as caught:
         strict().produce(data)
     assert caught.value.code == ErrorCode.INVALID_TIMESTAMP
@@ -98,16 +98,16 @@ def test_a_record_in_the_future_is_named_whatever_the_header_says(codec: Compres
 
 
 def test_a_largest_timestamp_that_is_possible_but_wrong_is_corrected() -> None:
-    for bench, expected in ((Bench(), WALL_MS + 99), (strict(), WALL_MS + 2)):
+    for harness, expected in ((LogHarness(), WALL_MS + 99), (strict(), WALL_MS + 2)):
         data = forged(batch(3), max_timestamp=WALL_MS + 99)
-        bench.produce(data)
+        harness.produce(data)
         assert read_header(data).max_timestamp == expected
 
 
 def test_a_batch_must_fit_into_a_segment() -> None:
     data = batch(size=1000)
     fits, small = (LogConfig(segment_bytes=len(data) - less) for less in (0, 1))
-    assert code_of(Bench(small), data) == code_of(strict(fits), data) == 0
+    assert code_of(LogHarness(small), data) == code_of(strict(fits), data) == 0
     assert code_of(strict(small), data) == ErrorCode.RECORD_LIST_TOO_LARGE
 
 
@@ -115,7 +115,7 @@ def test_a_batch_with_a_changed_byte_is_accepted_only_if_consumers_can_read_it()
     headers = [("a", b"b"), ("c", None)]
     records = [Record(b"v" * 70, b"k", headers, WALL_MS), Record(None, None, (), WALL_MS)]
     batch = build_batch(records)
-    bench = strict(LogConfig(is_log_append_time=True))
+    harness = strict(LogConfig(is_log_append_time=True))
     for position in range(HEADER_BYTES, len(batch)):
         for value in (0, 1, 2, 3, 4, 0x7E, 0x80, 0xFF):
             data = bytearray(batch)
@@ -124,7 +124,7 @@ def test_a_batch_with_a_changed_byte_is_accepted_only_if_consumers_can_read_it()
                 is_readable = [record.offset for record in read_records(data)] == [0, 1]
             except RemoteProtocolError:
                 is_readable = False
-            assert code_of(bench, forged(data)) == (0 if is_readable else INVALID)
+            assert code_of(harness, forged(data)) == (0 if is_readable else INVALID)
 
 
 @every_codec

@@ -18,7 +18,7 @@ from kcluster.core.turn import Replace, Truncate, Turn
 from kcluster.errors import CorruptLogError, DiskError
 from kcluster.sim.disk import SimDisk
 from kcluster.wire.records.batches import HEADER_BYTES, Record, build_batch, crc_of
-from tests.support.core.metadata.rig import Rig
+from tests.support.core.metadata.harness import MetadataLogHarness
 
 
 def config(value: int) -> r.ConfigChanged:
@@ -26,48 +26,48 @@ def config(value: int) -> r.ConfigChanged:
 
 
 def test_nothing_is_committed_before_its_sync_has_ended() -> None:
-    rig = Rig()
-    rig.append(config(1))
-    assert (rig.log.end_offset, rig.log.committed_offset) == (1, 0)
-    assert rig.log.image.configs == {}
-    rig.sync()
-    assert rig.log.committed_offset == 1
-    assert rig.log.image.records() == rig.image.records()
+    harness = MetadataLogHarness()
+    harness.append(config(1))
+    assert (harness.log.end_offset, harness.log.committed_offset) == (1, 0)
+    assert harness.log.image.configs == {}
+    harness.sync()
+    assert harness.log.committed_offset == 1
+    assert harness.log.image.records() == harness.image.records()
 
 
 def test_records_that_are_written_during_a_sync_share_the_next_one() -> None:
-    rig = Rig()
-    rig.append(config(1))
-    rig.append(config(2))
-    rig.append(config(3))
-    assert len(rig.pending) == 1
-    rig.sync()
-    assert rig.log.committed_offset == 1, "the sync was asked for before the others"
-    assert len(rig.pending) == 1
-    rig.sync()
-    assert rig.log.committed_offset == 3
-    assert not rig.pending
+    harness = MetadataLogHarness()
+    harness.append(config(1))
+    harness.append(config(2))
+    harness.append(config(3))
+    assert len(harness.pending) == 1
+    harness.sync()
+    assert harness.log.committed_offset == 1, "the sync was asked for before the others"
+    assert len(harness.pending) == 1
+    harness.sync()
+    assert harness.log.committed_offset == 3
+    assert not harness.pending
 
 
 def test_failed_sync_is_fatal() -> None:
-    rig = Rig()
-    rig.append(config(1))
+    harness = MetadataLogHarness()
+    harness.append(config(1))
     with pytest.raises(DiskError):
-        rig.sync(errno=5)
+        harness.sync(errno=5)
 
 
 def test_failed_write_is_fatal() -> None:
-    rig = Rig()
-    rig.disk.fail_next[f"{DIRECTORY}/{0:020d}.log"] = 28
+    harness = MetadataLogHarness()
+    harness.disk.fail_next[f"{DIRECTORY}/{0:020d}.log"] = 28
     with pytest.raises(DiskError):
-        rig.append(config(1))
+        harness.append(config(1))
 
 
 def test_loaded_records_are_committed_only_after_another_sync() -> None:
     """KAFKA-12460: the previous controller may have ended before its sync."""
-    first = Rig()
+    first = MetadataLogHarness()
     first.append(config(1))
-    second = Rig(first.disk)
+    second = MetadataLogHarness(first.disk)
     assert (second.log.end_offset, second.log.committed_offset) == (1, 0)
     assert second.image.records() == first.image.records()
     second.sync()
@@ -75,87 +75,87 @@ def test_loaded_records_are_committed_only_after_another_sync() -> None:
 
 
 def test_committed_records_survive_a_power_failure_and_others_may_not() -> None:
-    rig = Rig()
-    rig.append(config(1))
-    rig.sync()
-    rig.append(config(2))
-    rig.disk.lose_power()
-    again = Rig(rig.disk)
+    harness = MetadataLogHarness()
+    harness.append(config(1))
+    harness.sync()
+    harness.append(config(2))
+    harness.disk.lose_power()
+    again = MetadataLogHarness(harness.disk)
     assert again.image.config_overrides(4, "") == {"num.partitions": "1"}
 
 
 def test_an_unfinished_write_is_cut_off_and_the_log_continues_there() -> None:
-    rig = Rig()
-    rig.append(config(1))
-    rig.sync_all()
-    rig.append(config(2))
+    harness = MetadataLogHarness()
+    harness.append(config(1))
+    harness.sync_all()
+    harness.append(config(2))
     path = f"{DIRECTORY}/{0:020d}.log"
-    del rig.disk.files[path].data[-3:]
-    again = Rig(rig.disk)
+    del harness.disk.files[path].data[-3:]
+    again = MetadataLogHarness(harness.disk)
     assert again.log.end_offset == 1
     again.append(config(7))
     again.sync_all()
-    assert Rig(rig.disk).image.config_overrides(4, "") == {"num.partitions": "7"}
+    assert MetadataLogHarness(harness.disk).image.config_overrides(4, "") == {"num.partitions": "7"}
 
 
 def test_a_gap_in_uncommitted_records_is_cut_off_with_all_that_follows() -> None:
     """A power failure loses unsynced pages in any order, so a later batch may be undamaged."""
-    rig = Rig()
-    rig.append(config(1))
-    rig.sync()
+    harness = MetadataLogHarness()
+    harness.append(config(1))
+    harness.sync()
     path = f"{DIRECTORY}/{0:020d}.log"
-    hole = len(rig.disk.files[path].data)
-    rig.append(config(2))
-    rig.append(config(3))
-    rig.disk.files[path].data[hole : hole + 40] = bytes(40)
-    assert Rig(rig.disk).log.end_offset == 1
+    hole = len(harness.disk.files[path].data)
+    harness.append(config(2))
+    harness.append(config(3))
+    harness.disk.files[path].data[hole : hole + 40] = bytes(40)
+    assert MetadataLogHarness(harness.disk).log.end_offset == 1
 
 
 @pytest.mark.parametrize("byte", [4, 30, 70])
 def test_damaged_committed_records_are_an_error_and_not_cut_off(byte: int) -> None:
     """Damaged metadata must never cause the deletion of partitions (NATS issue 7556)."""
-    rig = Rig()
+    harness = MetadataLogHarness()
     for value in range(3):
-        rig.append(config(value))
-        rig.sync()
+        harness.append(config(value))
+        harness.sync()
     path = f"{DIRECTORY}/{0:020d}.log"
-    rig.disk.files[path].data[byte] ^= 1
-    before = bytes(rig.disk.files[path].data)
+    harness.disk.files[path].data[byte] ^= 1
+    before = bytes(harness.disk.files[path].data)
     with pytest.raises(CorruptLogError):
-        Rig(rig.disk)
-    assert bytes(rig.disk.files[path].data) == before
+        MetadataLogHarness(harness.disk)
+    assert bytes(harness.disk.files[path].data) == before
 
 
 @pytest.mark.parametrize("left", ["flipped", "torn", "one batch less", "empty", "missing"])
 def test_a_log_that_ends_before_its_committed_offset_is_refused(
     left: str,
 ) -> None:
-    rig = Rig()
+    harness = MetadataLogHarness()
     sizes = []
     path = f"{DIRECTORY}/{0:020d}.log"
     for value in range(3):
-        rig.append(config(value))
-        rig.sync()
-        sizes.append(len(rig.disk.files[path].data))
-    data = rig.disk.files[path].data
+        harness.append(config(value))
+        harness.sync()
+        sizes.append(len(harness.disk.files[path].data))
+    data = harness.disk.files[path].data
     match left:
         case "flipped":
             data[-1] ^= 1
         case "missing":
-            del rig.disk.files[path]
+            del harness.disk.files[path]
         case _:
             del data[{"torn": sizes[2] - 3, "one batch less": sizes[1], "empty": 0}[left] :]
     with pytest.raises(CorruptLogError):
-        Rig(rig.disk)
+        MetadataLogHarness(harness.disk)
 
 
 @pytest.mark.parametrize("byte", range(12))
 def test_a_damaged_committed_offset_is_ignored(byte: int) -> None:
-    rig = Rig()
-    rig.append(config(1))
-    rig.sync_all()
-    rig.disk.files[f"{DIRECTORY}/{COMMITTED_FILE}"].data[byte] ^= 4
-    again = Rig(rig.disk)
+    harness = MetadataLogHarness()
+    harness.append(config(1))
+    harness.sync_all()
+    harness.disk.files[f"{DIRECTORY}/{COMMITTED_FILE}"].data[byte] ^= 4
+    again = MetadataLogHarness(harness.disk)
     assert again.image.config_overrides(4, "") == {"num.partitions": "1"}
     again.sync_all()
     assert again.log.committed_offset == 1
@@ -164,17 +164,17 @@ def test_a_damaged_committed_offset_is_ignored(byte: int) -> None:
 # --- snapshots ----------------------------------------------------------------------------
 
 
-def filled(values: int, **options: int) -> Rig:
-    rig = Rig(snapshot_records=4, **options)
+def filled(values: int, **options: int) -> MetadataLogHarness:
+    harness = MetadataLogHarness(snapshot_records=4, **options)
     for value in range(values):
-        rig.append(config(value), r.FeatureChanged(f"f{value}", value))
-        rig.sync_all()
-    return rig
+        harness.append(config(value), r.FeatureChanged(f"f{value}", value))
+        harness.sync_all()
+    return harness
 
 
 def test_the_last_two_snapshots_are_kept_with_the_log_since_the_older_one() -> None:
-    rig = filled(11)
-    names = rig.names()
+    harness = filled(11)
+    names = harness.names()
     assert [name for name in names if name.endswith("checkpoint")] == [
         f"{16:020d}.checkpoint",
         f"{20:020d}.checkpoint",
@@ -186,57 +186,59 @@ def test_the_last_two_snapshots_are_kept_with_the_log_since_the_older_one() -> N
 
 
 def test_a_snapshot_and_the_records_after_it_give_the_same_image_as_a_full_replay() -> None:
-    rig = filled(11)
-    assert Rig(rig.disk).image.records() == rig.image.records()
+    harness = filled(11)
+    assert MetadataLogHarness(harness.disk).image.records() == harness.image.records()
 
 
 def test_without_the_damaged_newest_snapshot_the_one_before_and_the_log_are_used() -> None:
     """This holds for damage to any byte (KAFKA-10533, KAFKA-13968)."""
-    rig = filled(11)
-    data = rig.disk.files[f"{DIRECTORY}/{20:020d}.checkpoint"].data
+    harness = filled(11)
+    data = harness.disk.files[f"{DIRECTORY}/{20:020d}.checkpoint"].data
     for at in range(len(data)):
         data[at] ^= 1
-        again = Rig(rig.disk)
+        again = MetadataLogHarness(harness.disk)
         data[at] ^= 1
-        assert again.image.records() == rig.image.records()
+        assert again.image.records() == harness.image.records()
         assert again.log.snapshot_offset == 16, at
 
 
 def test_a_log_without_its_beginning_is_refused_if_there_is_no_undamaged_snapshot() -> None:
-    rig = filled(11)
+    harness = filled(11)
     for offset in (16, 20):
-        del rig.disk.files[f"{DIRECTORY}/{offset:020d}.checkpoint"].data[30:]
+        del harness.disk.files[f"{DIRECTORY}/{offset:020d}.checkpoint"].data[30:]
     with pytest.raises(CorruptLogError):
-        Rig(rig.disk)
+        MetadataLogHarness(harness.disk)
 
 
 def test_missing_segment_is_refused() -> None:
-    rig = filled(11)
-    del rig.disk.files[f"{DIRECTORY}/{20:020d}.checkpoint"]
-    del rig.disk.files[f"{DIRECTORY}/{16:020d}.log"]
+    harness = filled(11)
+    del harness.disk.files[f"{DIRECTORY}/{20:020d}.checkpoint"]
+    del harness.disk.files[f"{DIRECTORY}/{16:020d}.log"]
     with pytest.raises(CorruptLogError):
-        Rig(rig.disk)
+        MetadataLogHarness(harness.disk)
 
 
 def test_a_log_that_ends_before_its_snapshot_continues_at_the_snapshot() -> None:
-    rig = filled(2)
-    rig.disk.files[f"{DIRECTORY}/{0:020d}.log"].data.clear()
-    again = Rig(rig.disk)
-    assert again.image.records() == rig.image.records()
+    harness = filled(2)
+    harness.disk.files[f"{DIRECTORY}/{0:020d}.log"].data.clear()
+    again = MetadataLogHarness(harness.disk)
+    assert again.image.records() == harness.image.records()
     again.append(config(99))
     again.sync_all()
-    assert Rig(rig.disk).image.config_overrides(4, "") == {"num.partitions": "99"}
-    assert Rig(rig.disk).log.end_offset == 5
+    assert MetadataLogHarness(harness.disk).image.config_overrides(4, "") == {
+        "num.partitions": "99"
+    }
+    assert MetadataLogHarness(harness.disk).log.end_offset == 5
 
 
 def test_tail_returns_committed_records_and_none_once_they_have_left_the_memory() -> None:
-    rig = filled(5, tail_records=6)
-    assert rig.log.records_since(10) == []
-    assert rig.log.records_since(8) == [config(4), r.FeatureChanged("f4", 4)]
-    assert rig.log.records_since(4) is not None
-    assert rig.log.records_since(3) is None
-    rig.append(config(50))
-    assert rig.log.records_since(10) == [], "not committed yet"
+    harness = filled(5, tail_records=6)
+    assert harness.log.records_since(10) == []
+    assert harness.log.records_since(8) == [config(4), r.FeatureChanged("f4", 4)]
+    assert harness.log.records_since(4) is not None
+    assert harness.log.records_since(3) is None
+    harness.append(config(50))
+    assert harness.log.records_since(10) == [], "not committed yet"
 
 
 # --- against full replay (Hypothesis) -----------------------------------------------------
@@ -301,22 +303,22 @@ RECORDS: st.SearchStrategy[r.Record] = st.one_of(
 def test_a_snapshot_and_the_records_after_it_equal_a_full_replay_of_any_log(
     decisions: list[list[r.Record]], synced: list[bool], snapshot_records: int
 ) -> None:
-    rig = Rig(snapshot_records=snapshot_records)
+    harness = MetadataLogHarness(snapshot_records=snapshot_records)
     full = ClusterImage()
     committed: list[list[r.Record]] = []
     for decision, syncs in zip(decisions, synced, strict=False):
         for record in decision:
             full.replay(record)
-        rig.append(*decision)
+        harness.append(*decision)
         committed.append(decision)
         if syncs:
-            rig.sync_all()
-    loaded = Rig(rig.disk).image
+            harness.sync_all()
+    loaded = MetadataLogHarness(harness.disk).image
     assert loaded.records() == full.records()
     assert loaded.response_records() == full.response_records()
-    end = rig.log.committed_offset
-    rig.disk.lose_power()
-    again = Rig(rig.disk)
+    end = harness.log.committed_offset
+    harness.disk.lose_power()
+    again = MetadataLogHarness(harness.disk)
     assert again.log.end_offset >= end, "nothing committed is lost"
     replayed = ClusterImage()
     flat = [record for decision in committed for record in decision]
@@ -350,15 +352,15 @@ def test_a_valid_batch_with_unknown_records_is_refused(value: bytes) -> None:
 
 def test_damage_before_a_valid_batch_that_cannot_be_read_is_not_cut_off() -> None:
     """Found by fuzzing: the later batch might say that the damaged one was committed."""
-    rig = Rig()
-    rig.append(config(1))
+    harness = MetadataLogHarness()
+    harness.append(config(1))
     path = f"{DIRECTORY}/{0:020d}.log"
-    data = rig.disk.files[path].data
+    data = harness.disk.files[path].data
     data[30] ^= 1
     foreign = build_batch([Record(value=b"x", headers=[("committed", b"short")])], base_offset=1)
     turn = Turn()
     data += foreign
-    MetadataLog(rig.disk, 1).load(turn)
+    MetadataLog(harness.disk, 1).load(turn)
     assert [type(operation) for operation in turn.disk] == [Truncate], "nothing was committed"
     unreadable = bytearray(foreign)
     unreadable[HEADER_BYTES] += 2
@@ -366,5 +368,5 @@ def test_damage_before_a_valid_batch_that_cannot_be_read_is_not_cut_off() -> Non
     data[-len(foreign) :] = unreadable
     turn = Turn()
     with pytest.raises(CorruptLogError):
-        MetadataLog(rig.disk, 1).load(turn)
+        MetadataLog(harness.disk, 1).load(turn)
     assert not turn.disk

@@ -7,7 +7,7 @@ from kcluster.core.metadata.metadata_log import DIRECTORY
 from kcluster.core.metadata.restore import build_restored_log
 from kcluster.core.turn import Replace
 from kcluster.sim.disk import SimDisk
-from tests.support.core.metadata.rig import Rig
+from tests.support.core.metadata.harness import MetadataLogHarness
 
 TOPIC = b"a" * 16
 LATER = b"b" * 16
@@ -25,25 +25,25 @@ def led(topic_id: bytes, leader_epoch: int) -> r.PartitionChanged:
     )
 
 
-def saved() -> Rig:
+def saved() -> MetadataLogHarness:
     """A log with one topic, whose present leader epoch is 1."""
-    rig = Rig()
-    rig.append(
+    harness = MetadataLogHarness()
+    harness.append(
         r.ClusterCreated("cluster"),
         r.BrokerRegistered(
             broker_id=1, broker_epoch=1, incarnation=70, host="host", port=9092, endpoint=""
         ),
     )
-    rig.append(r.TopicCreated("orders", TOPIC), led(TOPIC, 0), led(TOPIC, 1))
-    rig.sync_all()
-    return rig
+    harness.append(r.TopicCreated("orders", TOPIC), led(TOPIC, 0), led(TOPIC, 1))
+    harness.sync_all()
+    return harness
 
 
-def restored(before: Rig, present: Rig) -> Rig:
+def restored(before: MetadataLogHarness, present: MetadataLogHarness) -> MetadataLogHarness:
     disk = SimDisk()
     for path, content in build_restored_log(before.disk, present.disk).items():
         assert disk.perform(Replace(path, content)) == 0
-    return Rig(disk)
+    return MetadataLogHarness(disk)
 
 
 def test_everything_goes_on_behind_what_was_given_out_since() -> None:
@@ -53,21 +53,21 @@ def test_everything_goes_on_behind_what_was_given_out_since() -> None:
     present.append(r.TopicDeleted(LATER))
     present.sync_all()
     for _ in range(3):  # each restore goes on behind the one before
-        rig = restored(saved(), present)
-        assert not rig.turn.traces
-        assert list(rig.image.topics) == ["orders"]
-        state = rig.image.topics["orders"].partitions[0]
+        harness = restored(saved(), present)
+        assert not harness.turn.traces
+        assert list(harness.image.topics) == ["orders"]
+        state = harness.image.topics["orders"].partitions[0]
         assert state.leader_epoch > max(
             8, present.image.topics["orders"].partitions[0].leader_epoch
         )
-        assert rig.image.next_producer_id > present.image.next_producer_id
-        assert rig.image.fenced_producer_ids_end == rig.image.next_producer_id
-        assert rig.log.end_offset > present.log.end_offset
-        assert rig.image.brokers[1].incarnation == 0
-        rig.append(led(TOPIC, state.leader_epoch + 1))
-        rig.sync_all()
-        assert state.leader_epoch + 1 < rig.log.end_offset
-        present = rig
+        assert harness.image.next_producer_id > present.image.next_producer_id
+        assert harness.image.fenced_producer_ids_end == harness.image.next_producer_id
+        assert harness.log.end_offset > present.log.end_offset
+        assert harness.image.brokers[1].incarnation == 0
+        harness.append(led(TOPIC, state.leader_epoch + 1))
+        harness.sync_all()
+        assert state.leader_epoch + 1 < harness.log.end_offset
+        present = harness
 
 
 def test_the_present_log_may_be_damaged_or_missing() -> None:
@@ -76,7 +76,7 @@ def test_the_present_log_may_be_damaged_or_missing() -> None:
     path = f"{DIRECTORY}/{0:020d}.log"
     content = present.disk.read(path, 0, 10_000)
     assert present.disk.perform(Replace(path, content[:70] + b"\xff" * (len(content) - 70))) == 0
-    rig = restored(saved(), present)
-    assert rig.log.end_offset > end
-    assert rig.image.topics["orders"].partitions[0].leader_epoch >= end
-    assert restored(saved(), Rig()).log.end_offset > end
+    harness = restored(saved(), present)
+    assert harness.log.end_offset > end
+    assert harness.image.topics["orders"].partitions[0].leader_epoch >= end
+    assert restored(saved(), MetadataLogHarness()).log.end_offset > end

@@ -12,7 +12,7 @@ from kcluster.core.replication.follower_progress import FollowerProgress
 from kcluster.core.replication.leader import JOINED_BYTES, REFUSED_PAUSE_MS, LeaderState
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus.servers import IsrOutcome
-from tests.support.core.log.bench import Bench
+from tests.support.core.log.harness import LogHarness
 
 LAG_MS = 10_000
 
@@ -36,7 +36,7 @@ class Everyone:
 def leader(
     isr: list[int], *, min_isr: int = 1, end: int = 0, high_watermark: int = 0
 ) -> LeaderState:
-    log = Bench(LogConfig(min_insync_replicas=min_isr)).log
+    log = LogHarness(LogConfig(min_insync_replicas=min_isr)).log
     log.log_end_offset = log.written_end = end
     log.set_high_watermark(high_watermark)
     state = PartitionChanged(

@@ -12,8 +12,8 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.replication.throttle import BURST_MS, Throttles, TokenBucket
 from kcluster.errors import ApiError
 from kcluster.wire.bus import servers as bus
+from tests.support.core.broker.harness import BrokerHarness, batch, produce
 from tests.support.core.broker.replicating import add_partition, replicated, write
-from tests.support.core.broker.stage import Stage, batch, produce
 
 LEADER = "leader.replication.throttled"
 FOLLOWER = "follower.replication.throttled"
@@ -41,51 +41,51 @@ def test_without_limits_nothing_is_throttled() -> None:
     assert not throttles.is_on
 
 
-def slow(side: str, rate: str, throttled_replicas: str = "*") -> Stage:
+def slow(side: str, rate: str, throttled_replicas: str = "*") -> BrokerHarness:
     """Broker 1 leads. Broker 3 is added as a replica without records, at a limited rate."""
-    stage = Stage(3)
-    stage.create([1, 2])
-    stage.deliver()
+    harness = BrokerHarness(3)
+    harness.create([1, 2])
+    harness.deliver()
     for _ in range(40):
-        stage[1].asks(produce(batch(b"x" * 1000)), 9)
-        stage.deliver()
-    stage.dictate(
+        harness[1].send_request(produce(batch(b"x" * 1000)), 9)
+        harness.deliver()
+    harness.commit_metadata(
         r.ConfigChanged(2, "orders", f"{side}.replicas", throttled_replicas),
         r.ConfigChanged(4, "", f"{side}.rate", rate),
     )
-    stage.change(replicas=[1, 2, 3], adding=[3])
-    stage.deliver()
-    return stage
+    harness.change(replicas=[1, 2, 3], adding=[3])
+    harness.deliver()
+    return harness
 
 
 @pytest.mark.parametrize("side", [LEADER, FOLLOWER])
 def test_a_replica_that_is_not_in_sync_is_filled_at_the_rate(side: str) -> None:
-    stage = slow(side, "10000")
-    first = stage[3].replica.log.log_end_offset
+    harness = slow(side, "10000")
+    first = harness[3].replica.log.log_end_offset
     assert first < 10
-    stage.wait(2000)
-    second = stage[3].replica.log.log_end_offset
+    harness.wait(2000)
+    second = harness[3].replica.log.log_end_offset
     assert 15 <= second - first <= 25, "20 kB in 2 s"
-    stage.wait(4000)
-    assert stage[3].replica.log.log_end_offset == 40
+    harness.wait(4000)
+    assert harness[3].replica.log.log_end_offset == 40
 
 
 @pytest.mark.parametrize("throttled_replicas", ["0:2", "1:1,1:3", ""])
 def test_a_replica_that_is_not_named_is_not_throttled(throttled_replicas: str) -> None:
-    stage = slow(FOLLOWER, "10000", throttled_replicas)
-    stage.wait(100)
-    assert stage[3].replica.log.log_end_offset == 40
+    harness = slow(FOLLOWER, "10000", throttled_replicas)
+    harness.wait(100)
+    assert harness[3].replica.log.log_end_offset == 40
 
 
-def throttled_follower(side: str, throttled_replicas: str) -> Stage:
+def throttled_follower(side: str, throttled_replicas: str) -> BrokerHarness:
     """Broker 2 follows outside the ISR. One side has a limit of 10 bytes per second."""
-    stage = replicated([1, 2], isr=[1])
-    stage.dictate(
+    harness = replicated([1, 2], isr=[1])
+    harness.commit_metadata(
         r.ConfigChanged(2, "orders", f"{LEADER}.replicas", throttled_replicas),
         r.ConfigChanged(2, "orders", f"{FOLLOWER}.replicas", throttled_replicas),
         r.ConfigChanged(4, "", f"{side}.rate", "10"),
     )
-    return stage
+    return harness
 
 
 @pytest.mark.parametrize(
@@ -102,48 +102,48 @@ def throttled_follower(side: str, throttled_replicas: str) -> Stage:
 def test_a_rate_limits_the_replicas_that_are_named_for_its_side(
     side: str, throttled_replicas: str, copied: int
 ) -> None:
-    stage = throttled_follower(side, throttled_replicas)
+    harness = throttled_follower(side, throttled_replicas)
     for value in (b"a", b"b", b"c"):
-        stage[1].run(write(value))
-    stage.deliver()
-    assert stage[2].log.log_end_offset == copied
+        harness[1].run(write(value))
+    harness.deliver()
+    assert harness[2].log.log_end_offset == copied
 
 
 def test_a_throttled_partition_does_not_hold_up_the_others_of_the_same_follower() -> None:
-    stage = throttled_follower(LEADER, "0:1")
-    add_partition(stage, [1, 2], isr=[1, 2])
+    harness = throttled_follower(LEADER, "0:1")
+    add_partition(harness, [1, 2], isr=[1, 2])
     for value in (b"a", b"b"):
-        stage[1].run(write(value))
-    stage[1].run(write(b"c", partition=1))
-    stage.deliver()
-    assert stage[1].core.replicas[TopicPartition("orders", 1)].log.high_watermark == 1
+        harness[1].run(write(value))
+    harness[1].run(write(b"c", partition=1))
+    harness.deliver()
+    assert harness[1].core.replicas[TopicPartition("orders", 1)].log.high_watermark == 1
 
 
 def test_a_higher_rate_applies_to_a_replica_that_is_throttled_already() -> None:
-    stage = throttled_follower(LEADER, "*")
+    harness = throttled_follower(LEADER, "*")
     for value in (b"a", b"b", b"c"):
-        stage[1].run(write(value))
-    stage.dictate(r.ConfigChanged(4, "", f"{LEADER}.rate", "1000000"))
-    stage.wait(1100)
-    assert stage[2].log.log_end_offset == 3
+        harness[1].run(write(value))
+    harness.commit_metadata(r.ConfigChanged(4, "", f"{LEADER}.rate", "1000000"))
+    harness.wait(1100)
+    assert harness[2].log.log_end_offset == 3
 
 
 def test_an_in_sync_replica_is_not_throttled() -> None:
-    stage = slow(LEADER, "1")
+    harness = slow(LEADER, "1")
     for _ in range(20):
-        stage[1].asks(produce(batch(b"y" * 1000)), 9)
-        stage.deliver()
-    assert stage[2].replica.log.log_end_offset == 60
+        harness[1].send_request(produce(batch(b"y" * 1000)), 9)
+        harness.deliver()
+    assert harness[2].replica.log.log_end_offset == 60
 
 
 def test_a_throttled_replica_is_filled_when_the_limit_is_removed() -> None:
-    stage = slow(LEADER, "1")
-    stage.wait(500)
-    assert stage[3].replica.log.log_end_offset < 5
-    stage.dictate(r.ConfigChanged(4, "", f"{LEADER}.rate", None))
-    stage.wait(1000)
-    assert stage[3].replica.log.log_end_offset == 40
-    assert not stage.waiting(bus.Push)
+    harness = slow(LEADER, "1")
+    harness.wait(500)
+    assert harness[3].replica.log.log_end_offset < 5
+    harness.commit_metadata(r.ConfigChanged(4, "", f"{LEADER}.rate", None))
+    harness.wait(1000)
+    assert harness[3].replica.log.log_end_offset == 40
+    assert not harness.waiting(bus.Push)
 
 
 def test_leaders_share_the_rate_of_a_follower() -> None:

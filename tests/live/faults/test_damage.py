@@ -17,16 +17,16 @@ from kcluster.errors import UsageError
 from kcluster.observe.snapshot import ClusterSnapshot
 from tests.support.live import damage
 from tests.support.live.damage import ATLAS, Case, Damage
-from tests.support.live.damaged_cluster import Patient, log_of
+from tests.support.live.damaged_cluster import DamagedCluster, log_of
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]
 
 
 @pytest.fixture(scope="module")
-def patient(live_home: Path) -> Iterator[Patient]:
-    patient = Patient("damage")
-    yield patient
-    patient.cluster.close()
+def damaged(live_home: Path) -> Iterator[DamagedCluster]:
+    damaged = DamagedCluster("damage")
+    yield damaged
+    damaged.cluster.close()
 
 
 def marked() -> Iterator[object]:
@@ -41,10 +41,12 @@ def marked() -> Iterator[object]:
 
 @pytest.mark.extended
 @pytest.mark.parametrize("case", list(marked()))
-def test_a_damaged_file_costs_nothing_that_was_acknowledged(patient: Patient, case: Case) -> None:
-    cluster = patient.cluster
-    victim = patient.victim
-    patient.fill_active()
+def test_a_damaged_file_costs_nothing_that_was_acknowledged(
+    damaged: DamagedCluster, case: Case
+) -> None:
+    cluster = damaged.cluster
+    victim = damaged.victim
+    damaged.fill_active()
     if case.file in damage.CHECKPOINTS:
         # Written by now, whatever the case before did to it.
         cluster.stop(victim)
@@ -52,19 +54,19 @@ def test_a_damaged_file_costs_nothing_that_was_acknowledged(patient: Patient, ca
         cluster.wait_healthy()
     log_before = len(log_of(cluster, victim))
     (cluster.kill if case.is_killed else cluster.stop)(victim)
-    before = patient.directory(victim)
+    before = damaged.directory(victim)
     kept = {path.name for path in before.parent.iterdir() if path.is_dir()}
     case.damage(damage.target(before, case.file))
-    patient.write(2)
+    damaged.write(2)
     cluster.start(victim)
     status = cluster.wait_healthy()
     if case.found == "served":
-        patient.lead()
-        assert patient.read() == patient.acknowledged
+        damaged.lead()
+        assert damaged.read() == damaged.acknowledged
         status = cluster.wait(lambda now: not now.is_healthy, "the damage is found")
         assert any("failed log" in problem for problem in status.problems)
-        assert cluster.leader(patient.topic) != victim
-        patient.write(1)
+        assert cluster.leader(damaged.topic) != victim
+        damaged.write(1)
         cluster.stop(victim)
         cluster.start(victim)
         status = cluster.wait_healthy()
@@ -72,9 +74,9 @@ def test_a_damaged_file_costs_nothing_that_was_acknowledged(patient: Patient, ca
         assert f"kind={case.warning!r}" in log_of(cluster, victim)[log_before:]
         assert status.notices
     assert not status_lacks_records(status)
-    patient.lead()
-    assert patient.read() == patient.acknowledged
-    patient.assert_replicas_agree()
+    damaged.lead()
+    assert damaged.read() == damaged.acknowledged
+    damaged.assert_replicas_agree()
     assert {name.partition(".")[0] for name in kept} <= {
         path.name.partition(".")[0] for path in before.parent.iterdir()
     }, "something was deleted"
@@ -86,11 +88,11 @@ def test_a_damaged_file_costs_nothing_that_was_acknowledged(patient: Patient, ca
 )
 @pytest.mark.expects_traceback("CorruptLogError: .*committed")
 def test_a_damaged_metadata_log_is_refused_and_left_as_it_is(
-    patient: Patient, spoil: Damage
+    damaged: DamagedCluster, spoil: Damage
 ) -> None:
     """Nobody has another copy (C4): it must not be applied, and must not be taken for an older
     or an empty one. Who lives serves on."""
-    cluster = patient.cluster
+    cluster = damaged.cluster
     path = max((cluster.directory / "coordinator" / "__cluster_metadata-0").glob("*.log"))
     cluster.kill(0)
     whole = path.read_bytes()
@@ -102,18 +104,18 @@ def test_a_damaged_metadata_log_is_refused_and_left_as_it_is(
     snapshot = cluster.status()
     assert snapshot.coordinator.state in ("failed", "starting")
     assert (path.read_bytes() if path.exists() else None) == spoiled
-    patient.write(2)
-    assert patient.read() == patient.acknowledged
+    damaged.write(2)
+    assert damaged.read() == damaged.acknowledged
     path.write_bytes(whole)
     cluster.start(0)
     cluster.wait_healthy()
-    assert patient.read() == patient.acknowledged
+    assert damaged.read() == damaged.acknowledged
 
 
 def test_a_torn_write_behind_what_was_committed_is_cut_off_the_metadata_log(
-    patient: Patient,
+    damaged: DamagedCluster,
 ) -> None:
-    cluster = patient.cluster
+    cluster = damaged.cluster
     path = max((cluster.directory / "coordinator" / "__cluster_metadata-0").glob("*.log"))
     cluster.kill(0)
     path.write_bytes(path.read_bytes() + b"torn" * 20)
@@ -121,7 +123,7 @@ def test_a_torn_write_behind_what_was_committed_is_cut_off_the_metadata_log(
     cluster.wait_healthy()
     log = (cluster.directory / "logs" / "coordinator.log").read_text()
     assert "cut 80 bytes that were never committed" in log
-    assert patient.read() == patient.acknowledged
+    assert damaged.read() == damaged.acknowledged
 
 
 def status_lacks_records(status: ClusterSnapshot) -> bool:

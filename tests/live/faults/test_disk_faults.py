@@ -16,7 +16,7 @@ from kcluster.processes.supervisor.power_failure import damage_unsynced_files
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.faults import DiskFault
 from kcluster.world.failpoints import Failpoint, set_failpoints
-from tests.support.live.damaged_cluster import Patient, log_of
+from tests.support.live.damaged_cluster import DamagedCluster, log_of
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]
 
@@ -25,14 +25,14 @@ BROKERS = (1, 2, 3)
 
 
 @pytest.fixture(scope="module")
-def faulty(live_home: Path) -> Iterator[Patient]:
-    patient = Patient("faults")
-    yield patient
-    patient.cluster.close()
+def faulty(live_home: Path) -> Iterator[DamagedCluster]:
+    damaged = DamagedCluster("faults")
+    yield damaged
+    damaged.cluster.close()
 
 
 @pytest.fixture
-def patient(faulty: Patient) -> Iterator[Patient]:
+def damaged(faulty: DamagedCluster) -> Iterator[DamagedCluster]:
     faulty.fill_active()
     faulty.lead()
     yield faulty
@@ -40,34 +40,34 @@ def patient(faulty: Patient) -> Iterator[Patient]:
         fail(faulty, id)
 
 
-def fail(patient: Patient, id: int, *failpoints: Failpoint) -> None:
+def fail(damaged: DamagedCluster, id: int, *failpoints: Failpoint) -> None:
     """Set the failpoints of a process, or remove them."""
-    pid = next(state.pid for state in patient.cluster.states() if state.id == id)
-    set_failpoints(data_dir(patient, id), failpoints, pid)
+    pid = next(state.pid for state in damaged.cluster.states() if state.id == id)
+    set_failpoints(data_dir(damaged, id), failpoints, pid)
 
 
-def data_dir(patient: Patient, id: int) -> Path:
-    return patient.cluster.directory / process_name(id)
+def data_dir(damaged: DamagedCluster, id: int) -> Path:
+    return damaged.cluster.directory / process_name(id)
 
 
-def incarnation(patient: Patient, id: int) -> int:
-    return next(state.incarnation for state in patient.cluster.states() if state.id == id)
+def incarnation(damaged: DamagedCluster, id: int) -> int:
+    return next(state.incarnation for state in damaged.cluster.states() if state.id == id)
 
 
-def assert_nothing_is_lost(patient: Patient) -> None:
-    patient.cluster.wait_healthy()
-    patient.lead()
-    assert patient.read() == patient.acknowledged
-    patient.assert_replicas_agree()
+def assert_nothing_is_lost(damaged: DamagedCluster) -> None:
+    damaged.cluster.wait_healthy()
+    damaged.lead()
+    assert damaged.read() == damaged.acknowledged
+    damaged.assert_replicas_agree()
 
 
 FAILURES = [
-    Failpoint("log.append", "errno", errno="ENOSPC", path="patient"),
-    Failpoint("log.append", "short", errno="ENOSPC", size=20_011, path="patient", times=-1),
-    Failpoint("log.append", "short", errno="EIO", size=61, path="patient"),
-    Failpoint("segment.roll", "errno", errno="ENOSPC", path="patient"),
-    Failpoint("index.write", "errno", errno="ENOSPC", path="patient"),
-    Failpoint("log.fsync", "errno", errno="EIO", path="patient"),
+    Failpoint("log.append", "errno", errno="ENOSPC", path="damaged"),
+    Failpoint("log.append", "short", errno="ENOSPC", size=20_011, path="damaged", times=-1),
+    Failpoint("log.append", "short", errno="EIO", size=61, path="damaged"),
+    Failpoint("segment.roll", "errno", errno="ENOSPC", path="damaged"),
+    Failpoint("index.write", "errno", errno="ENOSPC", path="damaged"),
+    Failpoint("log.fsync", "errno", errno="EIO", path="damaged"),
 ]
 
 
@@ -75,55 +75,57 @@ FAILURES = [
 @pytest.mark.parametrize("where", ["leader", pytest.param("follower", marks=LONG)])
 @pytest.mark.parametrize("failure", FAILURES, ids=lambda f: f"{f.point}-{f.action}-{f.errno}")
 def test_a_disk_that_fails_stops_one_log_and_no_write(
-    patient: Patient, failure: Failpoint, where: str
+    damaged: DamagedCluster, failure: Failpoint, where: str
 ) -> None:
-    cluster = patient.cluster
-    broker = patient.victim if where == "leader" else patient.replicas()[1]
-    fail(patient, broker, failure)
-    patient.write(50)
+    cluster = damaged.cluster
+    broker = damaged.victim if where == "leader" else damaged.replicas()[1]
+    fail(damaged, broker, failure)
+    damaged.write(50)
     status = cluster.wait(
         lambda now: any("failed log" in problem for problem in now.problems), "the log has failed"
     )
     assert failure.errno in " ".join(status.problems)
-    cluster.wait(lambda _: cluster.leader(patient.topic) != broker, "another one leads")
-    assert patient.read() == patient.acknowledged
-    fail(patient, broker)
+    cluster.wait(lambda _: cluster.leader(damaged.topic) != broker, "another one leads")
+    assert damaged.read() == damaged.acknowledged
+    fail(damaged, broker)
     cluster.stop(broker)
     cluster.start(broker)
-    assert_nothing_is_lost(patient)
+    assert_nothing_is_lost(damaged)
 
 
 @pytest.mark.extended
 @pytest.mark.parametrize("brokers", [[1], pytest.param([], marks=LONG)], ids=["one", "all"])
 def test_heal_brings_back_the_logs_that_full_disks_have_stopped(
-    patient: Patient, brokers: list[int]
+    damaged: DamagedCluster, brokers: list[int]
 ) -> None:
     """INV-15"""
-    cluster = patient.cluster
+    cluster = damaged.cluster
     fault = DiskFault(brokers, is_full=True)
-    before = {id: incarnation(patient, id) for id in BROKERS}
+    before = {id: incarnation(damaged, id) for id in BROKERS}
     cluster.control.run_command(c.SetFault(fault, for_ms=None if brokers else 1_000))
-    patient.write(30)
+    damaged.write(30)
     cluster.heal()
-    after = {id: incarnation(patient, id) for id in BROKERS}
+    after = {id: incarnation(damaged, id) for id in BROKERS}
     assert [id for id in BROKERS if after[id] > before[id]] == (brokers or list(BROKERS))
-    assert_nothing_is_lost(patient)
+    assert_nothing_is_lost(damaged)
 
 
 @pytest.mark.extended
-def test_a_file_size_limit_is_a_full_disk_for_the_broker_that_has_it(patient: Patient) -> None:
-    cluster = patient.cluster
-    pid = next(state.pid for state in cluster.states() if state.id == patient.victim)
-    limit = max(patient.segments()).stat().st_size + 100_001
+def test_a_file_size_limit_is_a_full_disk_for_the_broker_that_has_it(
+    damaged: DamagedCluster,
+) -> None:
+    cluster = damaged.cluster
+    pid = next(state.pid for state in cluster.states() if state.id == damaged.victim)
+    limit = max(damaged.segments()).stat().st_size + 100_001
     hard = resource.prlimit(pid, resource.RLIMIT_FSIZE)[1]
     resource.prlimit(pid, resource.RLIMIT_FSIZE, (limit, hard))
-    patient.write(30)
-    cluster.wait(lambda _: cluster.leader(patient.topic) != patient.victim, "another one leads")
-    assert "EFBIG" in log_of(cluster, patient.victim)
-    assert patient.read() == patient.acknowledged
-    cluster.stop(patient.victim)
-    cluster.start(patient.victim)
-    assert_nothing_is_lost(patient)
+    damaged.write(30)
+    cluster.wait(lambda _: cluster.leader(damaged.topic) != damaged.victim, "another one leads")
+    assert "EFBIG" in log_of(cluster, damaged.victim)
+    assert damaged.read() == damaged.acknowledged
+    cluster.stop(damaged.victim)
+    cluster.start(damaged.victim)
+    assert_nothing_is_lost(damaged)
 
 
 @pytest.mark.extended
@@ -140,13 +142,13 @@ def test_a_file_size_limit_is_a_full_disk_for_the_broker_that_has_it(patient: Pa
     ],
 )
 def test_a_kill_at_a_point_between_two_operations_loses_nothing(
-    patient: Patient, point: str
+    damaged: DamagedCluster, point: str
 ) -> None:
-    before = incarnation(patient, patient.victim)
-    fail(patient, patient.victim, Failpoint(point, "kill"))
-    patient.write(50)
-    patient.cluster.wait(lambda _: incarnation(patient, patient.victim) > before, "it was killed")
-    assert_nothing_is_lost(patient)
+    before = incarnation(damaged, damaged.victim)
+    fail(damaged, damaged.victim, Failpoint(point, "kill"))
+    damaged.write(50)
+    damaged.cluster.wait(lambda _: incarnation(damaged, damaged.victim) > before, "it was killed")
+    assert_nothing_is_lost(damaged)
 
 
 @pytest.mark.extended
@@ -162,44 +164,44 @@ def test_a_kill_at_a_point_between_two_operations_loses_nothing(
 )
 @pytest.mark.expects_traceback("DiskError: .*metadata log")
 def test_a_coordinator_whose_disk_fails_ends_and_comes_back_with_all_it_promised(
-    patient: Patient, failpoint: Failpoint
+    damaged: DamagedCluster, failpoint: Failpoint
 ) -> None:
-    cluster = patient.cluster
-    before = incarnation(patient, COORDINATOR)
+    cluster = damaged.cluster
+    before = incarnation(damaged, COORDINATOR)
     topics = {partition.topic for partition in cluster.status().partitions}
-    fail(patient, COORDINATOR, failpoint)
+    fail(damaged, COORDINATOR, failpoint)
     cluster.kill(3)
-    cluster.wait(lambda _: incarnation(patient, COORDINATOR) > before, "the coordinator came back")
-    fail(patient, COORDINATOR)
-    patient.write(3)
+    cluster.wait(lambda _: incarnation(damaged, COORDINATOR) > before, "the coordinator came back")
+    fail(damaged, COORDINATOR)
+    damaged.write(3)
     cluster.start(3)
-    assert_nothing_is_lost(patient)
+    assert_nothing_is_lost(damaged)
     assert topics == {partition.topic for partition in cluster.status().partitions}
 
 
 @pytest.mark.extended
 @pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=LONG) for n in range(1, 6))])
 def test_power_loss_of_one_replica_with_lazy_flush_loses_nothing(
-    patient: Patient, seed: int
+    damaged: DamagedCluster, seed: int
 ) -> None:
     """C2: min.insync.replicas - 1 may lose what was not synced."""
-    cluster = patient.cluster
+    cluster = damaged.cluster
     random = Random(seed)
     victim = random.choice(BROKERS)
-    patient.write(random.randint(1, 40))
+    damaged.write(random.randint(1, 40))
     cluster.kill(victim)
-    lost = damage_unsynced_files(data_dir(patient, victim), random)
+    lost = damage_unsynced_files(data_dir(damaged, victim), random)
     assert any(".log" in line for line in lost), "nothing was at stake"
-    patient.write(3)
+    damaged.write(3)
     cluster.start(victim)
     assert "after a lossy end" in log_of(cluster, victim).rpartition("starts")[2]
-    assert_nothing_is_lost(patient)
+    assert_nothing_is_lost(damaged)
 
 
 @pytest.mark.extended
 @pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=LONG) for n in range(1, 3))])
 def test_power_loss_of_the_whole_machine_loses_nothing_where_each_record_is_flushed(
-    flushed: Patient, seed: int
+    flushed: DamagedCluster, seed: int
 ) -> None:
     cluster = flushed.cluster
     flushed.write(Random(seed).randint(5, 25))
@@ -211,7 +213,7 @@ def test_power_loss_of_the_whole_machine_loses_nothing_where_each_record_is_flus
 
 
 @pytest.fixture(scope="module")
-def flushed(live_home: Path) -> Iterator[Patient]:
-    patient = Patient("flushed", configs={"flush.messages": "1"})
-    yield patient
-    patient.cluster.close()
+def flushed(live_home: Path) -> Iterator[DamagedCluster]:
+    damaged = DamagedCluster("flushed", configs={"flush.messages": "1"})
+    yield damaged
+    damaged.cluster.close()

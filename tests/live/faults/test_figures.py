@@ -7,8 +7,8 @@ from collections.abc import Callable
 
 import pytest
 
+from tests.support.advice.figures.run import STATES, State, sweep
 from tests.support.live.terminals import Terminal, terminal
-from tests.support.way_back.figures.run import STATES, State, sweep
 
 __all__ = ["terminal"]
 

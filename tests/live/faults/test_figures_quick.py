@@ -7,10 +7,10 @@ import re
 
 import pytest
 
-from tests.support.way_back.figures.phrases import PHRASES
-from tests.support.way_back.figures.reading import SUBJECTS, UNLISTED, Screen, find_disagreements
-from tests.support.way_back.figures.table import FIGURES
-from tests.support.way_back.figures.witness import Deeds, Group, Measurement, Partition
+from tests.support.advice.figures.phrases import PHRASES
+from tests.support.advice.figures.reading import SUBJECTS, UNLISTED, Screen, find_disagreements
+from tests.support.advice.figures.table import FIGURES
+from tests.support.advice.figures.witness import Actions, Group, Measurement, Partition
 
 DETAILS = """\
 ╭─ group new ─────────────────────────────────────────╮
@@ -24,7 +24,7 @@ DETAILS = """\
 MEASUREMENT = Measurement(
     at_s=0,
     earlier=None,
-    deeds=Deeds(started_s=()),
+    actions=Actions(started_s=()),
     ports={},
     processes={},
     logs={},

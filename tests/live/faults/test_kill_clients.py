@@ -1,7 +1,7 @@
 """Brokers die under stock clients: what was acknowledged is there, once and in order.
 
 How long writers wait for the next leader is measured, and not judged here, by
-`python -m tests.measure.kill_leader`: twenty kills in a row, also against other clusters.
+`python -m tests.programs.measure.kill_leader`: twenty kills in a row, also against other clusters.
 """
 
 from __future__ import annotations

@@ -5,8 +5,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.way_back.lasting.cases import Case, all_cases
-from tests.support.way_back.lasting.run import run_case
+from tests.support.advice.slow_disks.cases import Case, all_cases
+from tests.support.advice.slow_disks.run import run_case
 
 pytestmark = [
     pytest.mark.live,

@@ -7,8 +7,8 @@ from confluent_kafka import Producer
 
 from kcluster import Cluster
 from tests.support import commands
+from tests.support.advice.status import Status, arguments_of
 from tests.support.waiting import wait_until
-from tests.support.way_back.status import Status, arguments_of
 
 pytestmark = [pytest.mark.live, pytest.mark.extended, pytest.mark.usefixtures("live_home")]
 

@@ -1,6 +1,6 @@
 """Consumer groups of stock clients and of ours against real processes: what survives kills.
 
-`python -m tests.measure.group_rebalances` runs more of each and prints figures.
+`python -m tests.programs.measure.group_rebalances` runs more of each and prints figures.
 KCLUSTER_TEST_BOOTSTRAP and KCLUSTER_TEST_PEER_SCRIPT point these tests at another cluster.
 CI runs librdkafka, our own client, and a group that three libraries share.
 `make test-long` runs each.

@@ -6,7 +6,7 @@ import pytest
 
 from tests.support import commands
 from tests.support.scripts.cases import ALL_CASES, recorded_outcomes, scripts_cluster
-from tests.support.scripts.stage import run_case
+from tests.support.scripts.runner import run_case
 
 __all__ = ["scripts_cluster"]
 

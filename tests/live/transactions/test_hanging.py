@@ -14,10 +14,10 @@ import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 from kcluster.errors import EXIT_UNHEALTHY
+from tests.support.advice.run import SweptCluster, new_cluster
 from tests.support.commands import kcluster
 from tests.support.live.terminals import Terminal, terminal
 from tests.support.waiting import TIMEOUT_S, wait_until
-from tests.support.way_back.run import SweptCluster, new_cluster
 
 __all__ = ["terminal"]
 

@@ -29,7 +29,7 @@ from kcluster.tui.watch_feed import EVENTS_BEFORE, WatchFeed
 from tests.support.commands import kcluster, program
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
-from tests.support.tui.picturing import text_of
+from tests.support.tui.screens import text_of
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]

@@ -12,17 +12,17 @@ from kcluster.observe.files.dump import AbortedEntry, TransactionalProducer, dum
 from kcluster.observe.files.dump_log import DumpedBatch
 from kcluster.observe.files.verify import _compare_records
 from kcluster.observe.files.verify_log import check_log
-from tests.support.core.log.bench import DIRECTORY, TP, Bench
 from tests.support.core.log.compacting import compact, compacted_config
+from tests.support.core.log.harness import DIRECTORY, TP, LogHarness
 from tests.support.core.log.transacting import end, transactional
 
 TOPIC_ID = bytes(range(16))
 
 
-def export(bench: Bench, folder: Path, broker: int = 1) -> CheckedReplica:
+def export(harness: LogHarness, folder: Path, broker: int = 1) -> CheckedReplica:
     """Write the files of a log as those of a stopped broker."""
     data_dir = folder / f"broker-{broker}"
-    for path, file in bench.disk.files.items():
+    for path, file in harness.disk.files.items():
         (data_dir / path).parent.mkdir(parents=True, exist_ok=True)
         (data_dir / path).write_bytes(file.data)
     (data_dir / DIRECTORY / FILE_NAME).write_bytes(format_metadata(TOPIC_ID))
@@ -39,20 +39,22 @@ def export(bench: Bench, folder: Path, broker: int = 1) -> CheckedReplica:
 
 
 @pytest.fixture
-def bench() -> Bench:
+def harness() -> LogHarness:
     """An aborted transaction whose marker is in the second segment, and an open one."""
-    bench = Bench(compacted_config())
-    bench.produce(transactional(7, count=2))
-    bench.log.roll(bench.turn)
-    end(bench, 7, is_commit=False, coordinator_epoch=3)
-    bench.produce(transactional(8))
-    bench.log.roll(bench.turn)
-    bench.shut_down()
-    return bench
+    harness = LogHarness(compacted_config())
+    harness.produce(transactional(7, count=2))
+    harness.log.roll(harness.turn)
+    end(harness, 7, is_commit=False, coordinator_epoch=3)
+    harness.produce(transactional(8))
+    harness.log.roll(harness.turn)
+    harness.shut_down()
+    return harness
 
 
-def test_markers_indexes_and_open_transactions_are_shown(bench: Bench, tmp_path: Path) -> None:
-    export(bench, tmp_path)
+def test_markers_indexes_and_open_transactions_are_shown(
+    harness: LogHarness, tmp_path: Path
+) -> None:
+    export(harness, tmp_path)
     folder = tmp_path / "broker-1" / DIRECTORY
     assert list(dump_file(folder / f"{2:020}.txnindex")) == [AbortedEntry(7, 0, 2, 3)]
     marker = next(dump_file(folder / f"{2:020}.log", with_records=True))
@@ -69,31 +71,31 @@ def test_markers_indexes_and_open_transactions_are_shown(bench: Bench, tmp_path:
 
 
 def test_verify_finds_a_transaction_index_that_contradicts_the_log(
-    bench: Bench, tmp_path: Path
+    harness: LogHarness, tmp_path: Path
 ) -> None:
     def problems() -> list[str]:
-        replica = export(bench, tmp_path)
+        replica = export(harness, tmp_path)
         assert sum(1 for _ in check_log(replica)) == 3
         return [damage.what for damage in replica.findings]
 
     assert problems() == []
     path = f"{DIRECTORY}/{2:020}.txnindex"
-    whole = bytes(bench.disk.files[path].data)
-    bench.disk.files[path].data[9] ^= 1  # the producer id
+    whole = bytes(harness.disk.files[path].data)
+    harness.disk.files[path].data[9] ^= 1  # the producer id
     lacks = "lacks a transaction of producer 7, aborted at offset 2"
     assert problems() == [lacks]
-    bench.disk.files[path].data[:] = whole[:-1]
+    harness.disk.files[path].data[:] = whole[:-1]
     assert problems() == ["has 33 bytes"]
-    bench.disk.files[path].data[:] = b""
+    harness.disk.files[path].data[:] = b""
     assert problems() == [lacks]
 
 
 def test_verify_accepts_that_one_replica_has_removed_aborted_records(
-    bench: Bench, tmp_path: Path
+    harness: LogHarness, tmp_path: Path
 ) -> None:
-    before = export(bench, tmp_path, 1)
-    bench.log.set_high_watermark(4)
-    assert compact(bench) is not None
-    after = export(bench, tmp_path, 2)
+    before = export(harness, tmp_path, 1)
+    harness.log.set_high_watermark(4)
+    assert compact(harness) is not None
+    after = export(harness, tmp_path, 2)
     _compare_records([before, after], 4)
     assert before.findings == after.findings == []

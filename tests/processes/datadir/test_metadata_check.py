@@ -16,8 +16,8 @@ from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError, UsageError
 from kcluster.observe.files.verify import read_metadata
 from kcluster.processes.datadir.workdir import Workdir
-from tests.support.core.broker.stage import Stage
-from tests.support.core.controller.playbook import Playbook
+from tests.support.core.broker.harness import BrokerHarness
+from tests.support.core.controller.harness import ControllerHarness
 from tests.support.processes.stopped_clusters import own_directories, stopped_cluster
 
 __all__ = ["own_directories"]
@@ -25,16 +25,16 @@ __all__ = ["own_directories"]
 
 def write_metadata(directory: Path, *topics: str) -> int:
     """Give a cluster the metadata log of these topics, and return its end offset."""
-    playbook = Playbook()
-    playbook.join(1)
+    controller = ControllerHarness()
+    controller.join(1)
     for topic in topics:
-        playbook.make_topic(topic, [1])
+        controller.make_topic(topic, [1])
     shutil.rmtree(directory / "coordinator", ignore_errors=True)
-    for name, file in playbook.disk.files.items():
+    for name, file in controller.disk.files.items():
         path = directory / "coordinator" / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(file.data)
-    return playbook.core.log.committed_offset
+    return controller.core.log.committed_offset
 
 
 @pytest.fixture
@@ -114,13 +114,13 @@ def test_one_broker_with_newer_metadata_is_enough_to_refuse_a_start(directory: P
 
 
 def test_the_metadata_log_is_not_loaded_without_the_last_change_that_a_broker_applied() -> None:
-    stage = Stage(1)
-    stage.dictate(r.FeatureChanged("a", 1))
-    applied_offset = read_applied_offset(stage[1].disk)
-    playbook = Playbook()
-    playbook.register(1)
+    harness = BrokerHarness(1)
+    harness.commit_metadata(r.FeatureChanged("a", 1))
+    applied_offset = read_applied_offset(harness[1].disk)
+    controller = ControllerHarness()
+    controller.register(1)
     with pytest.raises(CorruptLogError, match=r"ends at 2, .* but was committed to 3"):
-        MetadataLog(playbook.disk, leader_epoch=2).load(Turn(), applied_offset)
+        MetadataLog(controller.disk, leader_epoch=2).load(Turn(), applied_offset)
 
 
 def test_a_fresh_start_needs_no_metadata(directory: Path) -> None:

@@ -19,7 +19,7 @@ VALUE_BYTES = 30_000
 IN_TIME_S = 20
 
 
-class Patient:
+class DamagedCluster:
     """A cluster, its topic, and all that was ever acknowledged."""
 
     def __init__(
@@ -32,7 +32,7 @@ class Patient:
         still = {"auto.leader.rebalance.enable": "false"}
         self.cluster = LiveCluster(name, options=still | (options or {}))
         self.topic = self.cluster.topic(
-            "patient",
+            "damaged",
             configs={
                 "segment.bytes": str(SEGMENT_BYTES),
                 "min.insync.replicas": "2",

@@ -102,7 +102,7 @@ def _produce(connection: Connection, topic: str, batch: bytes) -> None:
     assert answer.responses[0].partition_responses[0].error_code == 0
 
 
-class Beside:
+class WellBehavedClient:
     """The client as a process, and all it has told."""
 
     def __init__(self, address: tuple[str, int], topic: str) -> None:
@@ -190,13 +190,13 @@ class Memory:
 # --- a run ---------------------------------------------------------------------------------------
 
 
-class Siege:
+class HostileRun:
     """Inputs against one target, one after the other."""
 
     patience_s = 20.0
     """For the client to be answered while the input stands."""
 
-    def __init__(self, target: Target, memory: Memory, beside: Beside) -> None:
+    def __init__(self, target: Target, memory: Memory, beside: WellBehavedClient) -> None:
         self.target = target
         self.memory = memory
         self.beside = beside
@@ -273,18 +273,18 @@ def place(
 
 
 @contextmanager
-def besiege(
+def start_hostile_run(
     bootstrap: str, pids: Sequence[int], connections: int, slow: int, replicas: int
-) -> Iterator[Siege]:
+) -> Iterator[HostileRun]:
     plain, compacted, aside = (f"hostile-{os.getpid()}-{n}" for n in ("plain", "keys", CLIENT))
     configs_by_topic = {plain: {}, compacted: {"cleanup.policy": "compact"}, aside: {}}
     with connect_any(parse_bootstrap(bootstrap)) as connection:
         address = place(connection, configs_by_topic, replicas)
     target = Target(address, plain, compacted, connections, slow)
-    beside = Beside(address, aside)
+    beside = WellBehavedClient(address, aside)
     try:
         assert beside.await_taken(10), "the client beside is not answered"
-        yield Siege(target, Memory(pids), beside)
+        yield HostileRun(target, Memory(pids), beside)
     finally:
         target.let_go()
         beside.close()

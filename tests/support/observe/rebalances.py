@@ -8,8 +8,8 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.observe.rebalances import entry_lines, explain_group
 from kcluster.wire.bus.events import from_journal_line, to_journal_line
 from kcluster.wire.consumer_protocol import encode_assignment
-from tests.support.core.coordinators.groups.consumer.playbook import ConsumerStory
-from tests.support.core.coordinators.groups.playbook import Join, Sync
+from tests.support.core.coordinators.groups.consumer.harness import ConsumerStory
+from tests.support.core.coordinators.groups.harness import Join, Sync
 from tests.support.observe.fake_journal import FakeJournal, clock
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from tests.support.scripts.stage import Case, dead_broker
+from tests.support.scripts.runner import Case, dead_broker
 
 
 def offered_apis(stdout: str) -> str:

@@ -17,7 +17,7 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.cli.scripts.catalog import SCRIPTS
 from kcluster.client import Admin
 from tests.support.live.clusters import LiveCluster
-from tests.support.scripts.stage import Case
+from tests.support.scripts.runner import Case
 
 
 def module_name(script: str) -> str:

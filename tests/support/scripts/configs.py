@@ -4,21 +4,23 @@ from __future__ import annotations
 
 import re
 
-from tests.support.scripts.stage import Case, Stage, dead_broker, topic
+from tests.support.scripts.runner import Case, CaseContext, dead_broker, topic
 from tests.support.waiting import wait_until
 
 TWO = [topic("orders", retention_ms="5000000", cleanup_policy="compact,delete"), topic("other")]
 
 
-def broker_configs(stage: Stage) -> None:
-    stage.admin.alter_configs("", {"log.retention.ms": "7000000"}, kind="broker")
-    stage.admin.alter_configs("2", {"log.retention.ms": "6000000"}, kind="broker")
+def broker_configs(context: CaseContext) -> None:
+    context.admin.alter_configs("", {"log.retention.ms": "7000000"}, kind="broker")
+    context.admin.alter_configs("2", {"log.retention.ms": "6000000"}, kind="broker")
 
     def is_known(broker: int) -> bool:
-        configs = stage.admin.configs(str(broker), "broker")
+        configs = context.admin.configs(str(broker), "broker")
         return any(c.name == "log.retention.ms" and c.source.startswith("broker") for c in configs)
 
-    wait_until(lambda: all(map(is_known, stage.admin.broker_ids())), "the brokers have the configs")
+    wait_until(
+        lambda: all(map(is_known, context.admin.broker_ids())), "the brokers have the configs"
+    )
 
 
 BOTH = [*TWO, broker_configs]

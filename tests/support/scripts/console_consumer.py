@@ -12,11 +12,11 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.client import Consumer, Producer
 from kcluster.wire.records.batches import Record
 from tests.support.scripts.console_producer import without_deprecations
-from tests.support.scripts.stage import (
+from tests.support.scripts.runner import (
     FIRST_TIMESTAMP,
     Case,
+    CaseContext,
     Given,
-    Stage,
     dead_broker,
     filled,
     topic,
@@ -36,8 +36,8 @@ DOUBLES = (0.0, -0.0, 1.0, 100.0, -2.5, 0.001, 0.00012, 9999999.0, 1e7, 1.25e30,
 def written(*records: Record, **configs: str) -> list[Given]:
     """Create the topic t with these records."""
 
-    def write(stage: Stage) -> None:
-        with Producer(stage.cluster.bootstrap) as producer:
+    def write(context: CaseContext) -> None:
+        with Producer(context.cluster.bootstrap) as producer:
             for record in records:
                 producer.send(
                     "t", record.value, record.key, record.headers, timestamp_ms=FIRST_TIMESTAMP
@@ -47,16 +47,18 @@ def written(*records: Record, **configs: str) -> list[Given]:
 
 
 def committed(offset: int) -> Given:
-    def commit(stage: Stage) -> None:
-        with Consumer(stage.cluster.bootstrap, group="g") as consumer:
+    def commit(context: CaseContext) -> None:
+        with Consumer(context.cluster.bootstrap, group="g") as consumer:
             consumer.commit({TopicPartition("t", 0): offset})
 
     return commit
 
 
-def active_member(stage: Stage) -> None:
+def active_member(context: CaseContext) -> None:
     """Let a member of the group g read another topic until the program has ended."""
-    consumer = stage.cleanups.enter_context(Consumer(stage.cluster.bootstrap, "other", group="g"))
+    consumer = context.cleanups.enter_context(
+        Consumer(context.cluster.bootstrap, "other", group="g")
+    )
     wait_until(lambda: consumer.poll(50) or consumer.assignment, "the member has joined")
     has_ended = Event()
 
@@ -64,12 +66,12 @@ def active_member(stage: Stage) -> None:
         while not has_ended.is_set():
             consumer.poll(50)
 
-    stage.cleanups.enter_context(ThreadPoolExecutor(1)).submit(poll)
-    stage.cleanups.callback(has_ended.set)
+    context.cleanups.enter_context(ThreadPoolExecutor(1)).submit(poll)
+    context.cleanups.callback(has_ended.set)
 
 
-def transactions(stage: Stage) -> None:
-    with Producer(stage.cluster.bootstrap, transactional_id="x") as producer:
+def transactions(context: CaseContext) -> None:
+    with Producer(context.cluster.bootstrap, transactional_id="x") as producer:
         with producer.transaction() as transaction:
             producer.wait(producer.send("t", "aborted"))
             transaction.abort()
@@ -77,8 +79,8 @@ def transactions(stage: Stage) -> None:
             producer.send("t", "committed")
 
 
-def has_partitions(stage: Stage, _: bytes) -> bool:
-    groups = [stage.admin.describe_group(listing.group) for listing in stage.admin.groups()]
+def has_partitions(context: CaseContext, _: bytes) -> bool:
+    groups = [context.admin.describe_group(listing.group) for listing in context.admin.groups()]
     return any(member.partitions for group in groups for member in group.members)
 
 
@@ -153,7 +155,7 @@ CASES = [
     Case(
         f"{CONSUME} --group g --command-property auto.commit.interval.ms=100",
         SPREAD,
-        interrupt_when=lambda stage, _: len(stage.admin.committed("g")) == 3,
+        interrupt_when=lambda context, _: len(context.admin.committed("g")) == 3,
     ),
     Case(f"{ALL} --group g --max-messages 2", [*FIVE, committed(1)]),
     Case(f"{ALL} --group g --max-messages 1", [*FIVE, committed(99)], label="out of range"),

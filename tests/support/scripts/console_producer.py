@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from kcluster.basics.partitions import TopicPartition
-from tests.support.scripts.stage import Case, Stage, dead_broker, topic
+from tests.support.scripts.runner import Case, CaseContext, dead_broker, topic
 
 PRODUCE = "kafka-console-producer --topic t"
 ONE = [topic("t")]
@@ -20,9 +20,9 @@ def without_deprecations(stdout: str) -> str:
     return re.sub(r"(?m)^(Warning:|Option) --\S+ is deprecated .*\n", "", stdout)
 
 
-def has_two_records(stage: Stage, _: bytes) -> bool:
+def has_two_records(context: CaseContext, _: bytes) -> bool:
     tp = TopicPartition("t", 0)
-    return stage.admin.offsets([tp])[tp].offset == 2
+    return context.admin.offsets([tp])[tp].offset == 2
 
 
 def reader(*properties: str) -> str:

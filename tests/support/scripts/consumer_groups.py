@@ -15,7 +15,7 @@ from kcluster.wire.messages import streams_group_heartbeat as streams
 from kcluster.wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from kcluster.wire.messages.join_group import JoinGroupRequest, JoinGroupRequestProtocol
 from kcluster.wire.messages.sync_group import SyncGroupRequest, SyncGroupRequestAssignment
-from tests.support.scripts.stage import Case, Given, Stage, dead_broker, filled, topic
+from tests.support.scripts.runner import Case, CaseContext, Given, dead_broker, filled, topic
 from tests.support.waiting import wait_until
 
 SESSION_MS = 60_000
@@ -23,17 +23,17 @@ LONG_TOPIC = "payments-of-the-last-ten-years"
 ORDERS = TopicPartition("orders", 0)
 
 
-def idle_groups(stage: Stage) -> None:
+def idle_groups(context: CaseContext) -> None:
     """Trim a log, and commit offsets inside, before and after the logs."""
-    stage.admin.delete_records({ORDERS: 2})
+    context.admin.delete_records({ORDERS: 2})
     offsets = {ORDERS: 3, TopicPartition("orders", 2): 9, TopicPartition(LONG_TOPIC, 0): 1}
     request = offset_commit_request("idle", offsets, leader_epochs={ORDERS: 0})
-    stage.admin.ask(request, stage.admin.coordinator("idle"), OFFSET_COMMIT_VERSION)
-    stage.admin.commit("a group with a long name", {ORDERS: 1})
+    context.admin.ask(request, context.admin.coordinator("idle"), OFFSET_COMMIT_VERSION)
+    context.admin.commit("a group with a long name", {ORDERS: 1})
 
 
-def send(stage: Stage, request):
-    return stage.admin.do(send_to_coordinator(GROUPS, request.group_id, request))[0]
+def send(context: CaseContext, request):
+    return context.admin.do(send_to_coordinator(GROUPS, request.group_id, request))[0]
 
 
 def classic_member(
@@ -41,7 +41,7 @@ def classic_member(
 ) -> Given:
     """Add the first member of a group. It has all partitions of `orders`, and commits nothing."""
 
-    def join(stage: Stage) -> None:
+    def join(context: CaseContext) -> None:
         subscription = encode_subscription(Subscription(["orders"], []))
         request = JoinGroupRequest(
             group_id=group,
@@ -51,9 +51,9 @@ def classic_member(
             protocol_type=protocol_type,
             protocols=[JoinGroupRequestProtocol("range", subscription)],
         )
-        joined = send(stage, request)
+        joined = send(context, request)
         if joined.error_code == ErrorCode.MEMBER_ID_REQUIRED:
-            joined = send(stage, replace(request, member_id=joined.member_id))
+            joined = send(context, replace(request, member_id=joined.member_id))
         assignment = encode_assignment(TopicPartition("orders", index) for index in range(3))
         sync = SyncGroupRequest(
             group_id=group,
@@ -64,7 +64,7 @@ def classic_member(
             protocol_name="range",
             assignments=[SyncGroupRequestAssignment(joined.member_id, assignment)],
         )
-        assert not send(stage, sync).error_code
+        assert not send(context, sync).error_code
 
     return join
 
@@ -72,7 +72,7 @@ def classic_member(
 def consumer_member(group: str, topic: str = "orders") -> Given:
     """Add a member with the consumer protocol, and wait until it has partitions."""
 
-    def join(stage: Stage) -> None:
+    def join(context: CaseContext) -> None:
         request = ConsumerGroupHeartbeatRequest(
             group_id=group,
             member_id="member",
@@ -83,7 +83,7 @@ def consumer_member(group: str, topic: str = "orders") -> Given:
 
         def has_partitions() -> bool:
             nonlocal request
-            response = send(stage, request)
+            response = send(context, request)
             request = replace(request, member_epoch=response.member_epoch)
             return bool(response.assignment and response.assignment.topic_partitions)
 
@@ -92,7 +92,7 @@ def consumer_member(group: str, topic: str = "orders") -> Given:
     return join
 
 
-def streams_member(stage: Stage) -> None:
+def streams_member(context: CaseContext) -> None:
     request = streams.StreamsGroupHeartbeatRequest(
         group_id="streams",
         member_id="member",
@@ -103,18 +103,18 @@ def streams_member(stage: Stage) -> None:
         standby_tasks=[],
         warmup_tasks=[],
     )
-    assert not send(stage, request).error_code
+    assert not send(context, request).error_code
 
 
-def other_groups(stage: Stage) -> None:
+def other_groups(context: CaseContext) -> None:
     """Create a share group, a streams group and a group of Kafka Connect, all without members."""
-    stage.admin.commit("share", {ORDERS: 3}, share=True)
-    streams_member(stage)
-    stage.admin.remove_members("streams")
-    stage.admin.commit("streams", {ORDERS: 3})
-    classic_member("connect", protocol_type="connect")(stage)
-    stage.admin.remove_members("connect")
-    stage.admin.commit("connect", {ORDERS: 3})
+    context.admin.commit("share", {ORDERS: 3}, share=True)
+    streams_member(context)
+    context.admin.remove_members("streams")
+    context.admin.commit("streams", {ORDERS: 3})
+    classic_member("connect", protocol_type="connect")(context)
+    context.admin.remove_members("connect")
+    context.admin.commit("connect", {ORDERS: 3})
 
 
 IDLE = [

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.support.scripts.stage import FIRST_TIMESTAMP, Case, dead_broker, filled, topic
+from tests.support.scripts.runner import FIRST_TIMESTAMP, Case, dead_broker, filled, topic
 
 FILLED = [topic("orders", [1], [2], [3]), filled("orders", 3, 0, 1), topic("wide", *[[1]] * 11)]
 

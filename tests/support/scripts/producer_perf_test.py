@@ -6,7 +6,7 @@ import re
 from functools import partial
 
 from tests.support.scripts.console_producer import ONE, SMALL, THREE, has_two_records
-from tests.support.scripts.stage import Case, dead_broker, topic
+from tests.support.scripts.runner import Case, dead_broker, topic
 
 TOOL = "kafka-producer-perf-test"
 PERF = f"{TOOL} --topic t --throughput -1"

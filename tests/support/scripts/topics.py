@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from tests.support.scripts.stage import Case, dead_broker, topic
+from tests.support.scripts.runner import Case, dead_broker, topic
 
 TWO = [topic("orders", [1, 2], [2, 3], retention_ms="5000000"), topic("orders.eu"), topic("other")]
 FAILING = [

@@ -18,7 +18,7 @@ from kcluster.tui.app import Top
 from kcluster.tui.view import View
 from tests.support.tui import examples
 from tests.support.tui.fake_topic import Topic
-from tests.support.tui.picturing import text_of
+from tests.support.tui.screens import text_of
 
 SEEN_S = 20
 

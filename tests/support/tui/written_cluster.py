@@ -15,7 +15,7 @@ from kcluster.tui.widgets.lines import plain_text
 from kcluster.wire.bus.faults import ActiveFault
 from tests.support.observe.fake_journal import NOON_MS, FakeJournal
 from tests.support.tui import examples
-from tests.support.tui.picturing import draw
+from tests.support.tui.screens import draw
 
 BROKERS = (1, 2, 3)
 ALL = range(6)

@@ -12,7 +12,7 @@ from kcluster.tui.pages.clients import Clients
 from kcluster.tui.widgets.lines import plain_text
 from kcluster.wire.bus.monitoring import ClientConnection
 from tests.support.tui import examples
-from tests.support.tui.picturing import text_of
+from tests.support.tui.screens import text_of
 
 ALICE = ClientConnection(
     number=1,

@@ -14,7 +14,7 @@ from kcluster.wire.records.batches import Record
 from tests.support.registry import served
 from tests.support.tui.examples import NOON_MS
 from tests.support.tui.page_driver import Screen
-from tests.support.tui.picturing import assert_golden
+from tests.support.tui.screens import assert_golden
 
 OPEN_MADE = ("T", "slash", *"made", "enter", "enter")
 SOURCE = {"version": "3.7.1.Final", "connector": "postgresql", "name": "shop"}

@@ -13,7 +13,7 @@ from tests.support.client_core.fake_cluster import old_message
 from tests.support.registry import served
 from tests.support.tui.examples import NOON_MS
 from tests.support.tui.page_driver import Screen
-from tests.support.tui.picturing import assert_golden
+from tests.support.tui.screens import assert_golden
 
 OPEN_MADE = ("T", "slash", *"made", "enter", "enter")
 SMALL = (80, 24)

@@ -13,7 +13,7 @@ from kcluster.wire.records.batches import Record
 from tests.support.registry import served
 from tests.support.tui.examples import NOON_MS
 from tests.support.tui.page_driver import Screen
-from tests.support.tui.picturing import assert_golden
+from tests.support.tui.screens import assert_golden
 
 SMALL = (80, 24)
 LARGE = (120, 40)

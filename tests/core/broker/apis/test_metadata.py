@@ -19,7 +19,7 @@ from kcluster.wire.messages.create_topics import (
 )
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 from tests.support.core.broker.apis.fake_broker import ORDERS, FakeBroker, ask, image, led
-from tests.support.core.broker.stage import Stage
+from tests.support.core.broker.harness import BrokerHarness
 
 
 def named(*names: str, **fields: bool) -> MetadataRequest:
@@ -138,13 +138,13 @@ def test_a_response_waits_for_the_successor_of_a_failed_leader() -> None:
 
 def test_a_late_notice_of_a_death_does_not_hide_the_restarted_leader() -> None:
     """REP-6."""
-    stage = Stage(2)
-    stage.restart(2)
-    stage.create([2, 1])
-    stage[1].hears(SUPERVISOR, bus.Died(2, 1))
-    stage[1].asks(named("orders"), 9)
-    stage.deliver()
-    assert stage[1].answer().topics[0].partitions[0].leader_id == 2
+    harness = BrokerHarness(2)
+    harness.restart(2)
+    harness.create([2, 1])
+    harness[1].receive(SUPERVISOR, bus.Died(2, 1))
+    harness[1].send_request(named("orders"), 9)
+    harness.deliver()
+    assert harness[1].answer().topics[0].partitions[0].leader_id == 2
 
 
 @pytest.mark.parametrize(("has_successor", "leader"), [(True, 1), (False, -1)])
@@ -152,17 +152,17 @@ def test_the_wait_for_a_successor_ends_with_the_election_or_after_50_ms(
     has_successor: bool, leader: int
 ) -> None:
     """REP-9."""
-    stage = Stage(2)
-    stage.create([2, 1])
-    stage.kill(2)
-    stage[1].asks(named("orders"), 9)
-    stage.wait(49)
-    assert stage[1].answers() == []
+    harness = BrokerHarness(2)
+    harness.create([2, 1])
+    harness.kill(2)
+    harness[1].send_request(named("orders"), 9)
+    harness.wait(49)
+    assert harness[1].answers() == []
     if has_successor:
-        stage.change(leader=1, isr=[1])
+        harness.change(leader=1, isr=[1])
     else:
-        stage.wait(1)
-    assert stage[1].answer().topics[0].partitions[0].leader_id == leader
+        harness.wait(1)
+    assert harness[1].answer().topics[0].partitions[0].leader_id == leader
 
 
 def test_a_response_waits_until_each_leader_replies_or_is_replaced() -> None:
@@ -205,21 +205,21 @@ def test_a_fenced_broker_stays_listed_for_10_seconds() -> None:
 
 
 def test_a_stopped_broker_is_listed_only_for_a_second_and_only_with_named_topics() -> None:
-    stage = Stage(2)
-    stage.create([1, 2])
+    harness = BrokerHarness(2)
+    harness.create([1, 2])
 
     def listed(request: MetadataRequest) -> list[int]:
-        stage[1].asks(request, 9)
-        return [broker.node_id for broker in stage[1].answer().brokers]
+        harness[1].send_request(request, 9)
+        return [broker.node_id for broker in harness[1].answer().brokers]
 
-    stopped = stage[1].core.image.brokers[2]
-    stage.dictate(r.BrokerShuttingDown(2, stopped.broker_epoch))
+    stopped = harness[1].core.image.brokers[2]
+    harness.commit_metadata(r.BrokerShuttingDown(2, stopped.broker_epoch))
     assert listed(named()) == [1, 2]
-    stage.dictate(r.BrokerFenced(2, stopped.broker_epoch))
+    harness.commit_metadata(r.BrokerFenced(2, stopped.broker_epoch))
     assert listed(named()) == listed(MetadataRequest(topics=None)) == [1]
-    stage.wait(999)
+    harness.wait(999)
     assert listed(named("orders")) == [1, 2]
-    stage.wait(1)
+    harness.wait(1)
     assert listed(named("orders")) == [1]
 
     again = r.BrokerRegistered(
@@ -231,10 +231,10 @@ def test_a_stopped_broker_is_listed_only_for_a_second_and_only_with_named_topics
         endpoint=stopped.endpoint,
         rack=None,
     )
-    stage.dictate(again, to=[1])
+    harness.commit_metadata(again, to=[1])
     assert listed(named()) == [1]
     for record in (r.BrokerUnfenced(2, 99), r.BrokerFenced(2, 99)):
-        stage.dictate(record, to=[1])
+        harness.commit_metadata(record, to=[1])
         assert listed(named()) == [1, 2]
 
 
@@ -315,11 +315,11 @@ def test_no_topic_is_created_when_the_request_forbids_it() -> None:
 
 @pytest.mark.parametrize("has_shut_down", [False, True])
 def test_like_kafka_no_fenced_broker_is_listed(has_shut_down: bool) -> None:
-    stage = Stage(2, like_kafka="4.3")
-    stage.create([1, 2])
-    broker_epoch = stage[1].core.image.brokers[2].broker_epoch
+    harness = BrokerHarness(2, like_kafka="4.3")
+    harness.create([1, 2])
+    broker_epoch = harness[1].core.image.brokers[2].broker_epoch
     if has_shut_down:
-        stage.dictate(r.BrokerShuttingDown(2, broker_epoch))
-    stage.dictate(r.BrokerFenced(2, broker_epoch))
-    stage[1].asks(named("orders"), 9)
-    assert [broker.node_id for broker in stage[1].answer().brokers] == [1]
+        harness.commit_metadata(r.BrokerShuttingDown(2, broker_epoch))
+    harness.commit_metadata(r.BrokerFenced(2, broker_epoch))
+    harness[1].send_request(named("orders"), 9)
+    assert [broker.node_id for broker in harness[1].answer().brokers] == [1]

@@ -22,8 +22,15 @@ from kcluster.wire.messages.list_offsets import (
 )
 from kcluster.wire.records.batches import TRANSACTIONAL
 from tests.support.core.broker.fast_path import accounting_of, check_agreement, count_calls
+from tests.support.core.broker.harness import (
+    BrokerHarness,
+    batch,
+    fetch,
+    fetched,
+    produce,
+    values_of,
+)
 from tests.support.core.broker.markers import marker
-from tests.support.core.broker.stage import Stage, batch, fetch, fetched, produce, values_of
 from tests.support.seeds import quick_first
 
 VERSIONS = [4, 5, 10, 11, 11, 12, 12, 13, 15, 16, 17, 18]
@@ -70,21 +77,21 @@ def outcome(seed: int) -> tuple[Any, ...]:
     """What a cluster of three brokers makes of the requests: answers, closed connections, and the
     counters."""
     random = Random(seed)
-    stage = Stage(
+    harness = BrokerHarness(
         3,
         transaction_partition_verification_enable="false",
         log_segment_bytes=str(random.choice([1000, 1 << 30])),
     )
-    stage.create([1, 2, 3])
-    stage.deliver()
-    leader = stage[1]
+    harness.create([1, 2, 3])
+    harness.deliver()
+    leader = harness[1]
     sequences = dict.fromkeys(range(1, 4), 0)
 
     def go_on() -> None:
         """A producer writes in a transaction, or ends it."""
         producer = random.choice(list(sequences))
         if random.random() < 0.4:
-            leader.asks(marker(producer, commits=random.random() < 0.7), 2, connection=9)
+            leader.send_request(marker(producer, commits=random.random() < 0.7), 2, connection=9)
         else:
             value = random.randbytes(random.choice([5, 60, 300]))
             data = batch(
@@ -98,8 +105,8 @@ def outcome(seed: int) -> tuple[Any, ...]:
             sequences[producer] += 2
             request = produce(data=data)
             request.transactional_id = "t"
-            leader.asks(request, 9, connection=9)
-        stage.deliver()
+            leader.send_request(request, 9, connection=9)
+        harness.deliver()
 
     for _ in range(30):
         go_on()
@@ -117,10 +124,10 @@ def outcome(seed: int) -> tuple[Any, ...]:
         if draw < 0.2:
             go_on()
         elif draw < 0.8:
-            stage.wait(random.choice([10, 60, 60]))
+            harness.wait(random.choice([10, 60, 60]))
         elif draw < 0.9:
-            leader.hangs_up(random.randint(1, 3))
-    stage.wait(100)
+            leader.disconnect(random.randint(1, 3))
+    harness.wait(100)
     responses = [(reply.connection, reply.parts, reply.mute_ms) for reply in leader.replies]
     return responses, leader.closed, accounting_of(leader)
 
@@ -141,34 +148,34 @@ def test_a_few_seeds_agree_in_the_quick_suite(seed: int, monkeypatch: pytest.Mon
 @pytest.mark.parametrize("is_tcp", [True, False])
 def test_every_request_is_recorded_once(is_tcp: bool) -> None:
     """The offsets 0, 1 and 2 find a record, have to wait, and are out of range."""
-    stage = Stage()
-    stage.create([1])
-    stage[1].asks(produce(b"value"), 9, connection=2)
+    harness = BrokerHarness()
+    harness.create([1])
+    harness[1].send_request(produce(b"value"), 9, connection=2)
 
     def send_requests() -> None:
         for number in range(101):
             frame = frame_of(fetch(number % 3, max_wait_ms=5), 12, number)
             if is_tcp:
-                stage[1].run(Request(1, memoryview(frame)))
+                harness[1].run(Request(1, memoryview(frame)))
             else:
-                stage[1].hears(-10, bus.KafkaRequest(), bytes(frame))
-            stage.wait(5)
+                harness[1].receive(-10, bus.KafkaRequest(), bytes(frame))
+            harness.wait(5)
 
     assert count_calls(record_request, send_requests) == 101
 
 
 def test_a_repeated_fetch_that_skips_records_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     def skip_a_record() -> None:
-        stage = Stage()
-        stage.create([1])
-        leader = stage[1]
+        harness = BrokerHarness()
+        harness.create([1])
+        leader = harness[1]
         for _ in range(2):
-            leader.asks(produce(b"value"), 9, connection=2)
-        leader.asks(fetch(0, max_bytes=1), 12)
+            leader.send_request(produce(b"value"), 9, connection=2)
+        leader.send_request(fetch(0, max_bytes=1), 12)
         end = ListOffsetsTopic("orders", [ListOffsetsPartition(timestamp=LATEST)])
-        leader.asks(ListOffsetsRequest(replica_id=-1, topics=[end]), 7)
-        leader.asks(produce(b"value"), 9, connection=2)
-        leader.asks(fetch(2, max_bytes=1), 12)
+        leader.send_request(ListOffsetsRequest(replica_id=-1, topics=[end]), 7)
+        leader.send_request(produce(b"value"), 9, connection=2)
+        leader.send_request(fetch(2, max_bytes=1), 12)
         _, readers, _ = accounting_of(leader)
         assert len(readers.skipped) == 1
 
@@ -178,32 +185,32 @@ def test_a_repeated_fetch_that_skips_records_is_noticed(monkeypatch: pytest.Monk
 @pytest.mark.parametrize("max_bytes", [0, 1])
 def test_first_and_repeated_fetches_return_a_batch_that_exceeds_their_limit(max_bytes: int) -> None:
     """REP-11."""
-    stage = Stage()
-    stage.create([1])
-    stage[1].asks(produce(b"a", b"b", acks=0), 9)
+    harness = BrokerHarness()
+    harness.create([1])
+    harness[1].send_request(produce(b"a", b"b", acks=0), 9)
     for _ in range(3):
-        stage[1].asks(fetch(0, max_bytes=max_bytes), 12)
-        records = values_of(fetched(stage[1].answer()).records)
+        harness[1].send_request(fetch(0, max_bytes=max_bytes), 12)
+        records = values_of(fetched(harness[1].answer()).records)
         assert [record.value for record in records] == [b"a", b"b"]
 
 
 def test_requests_with_long_names_are_not_remembered() -> None:
-    stage = Stage()
-    stage.create([1])
+    harness = BrokerHarness()
+    harness.create([1])
     for name in ("short", "long" * 1000):
         parts = request_frame(fetch(0, max_wait_ms=0), 12, 1, name)
-        stage[1].run(Request(1, memoryview(bytearray(b"".join(parts))[4:])))
-        stage[1].run(Request(1, memoryview(bytearray(b"".join(parts))[4:])))
-    assert len(stage[1].core.context.connections.by_number[1].fetch_templates) == 1
+        harness[1].run(Request(1, memoryview(bytearray(b"".join(parts))[4:])))
+        harness[1].run(Request(1, memoryview(bytearray(b"".join(parts))[4:])))
+    assert len(harness[1].core.context.connections.by_number[1].fetch_templates) == 1
 
 
 def test_a_session_that_does_not_exist_is_refused_again_and_again() -> None:
-    stage = Stage()
-    stage.create([1])
-    stage[1].asks(produce(b"value"), 9)
-    stage[1].answers()
+    harness = BrokerHarness()
+    harness.create([1])
+    harness[1].send_request(produce(b"value"), 9)
+    harness[1].answers()
     request = fetch(0)
     request.session_epoch = 1
     for correlation in range(3):
-        stage[1].asks(request, 12, correlation=correlation)
-        assert stage[1].answer().error_code == ErrorCode.FETCH_SESSION_ID_NOT_FOUND
+        harness[1].send_request(request, 12, correlation=correlation)
+        assert harness[1].answer().error_code == ErrorCode.FETCH_SESSION_ID_NOT_FOUND

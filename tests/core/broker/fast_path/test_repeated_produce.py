@@ -16,8 +16,8 @@ from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.produce import ProduceRequest
 from kcluster.wire.records.batches import TRANSACTIONAL
 from tests.support.core.broker.fast_path import accounting_of, check_agreement, count_calls
+from tests.support.core.broker.harness import TOPIC_ID, BrokerHarness, batch, produce, produced
 from tests.support.core.broker.replicating import replicated
-from tests.support.core.broker.stage import TOPIC_ID, Stage, batch, produce, produced
 from tests.support.seeds import quick_first
 
 
@@ -70,10 +70,10 @@ def outcome(seed: int) -> tuple[Any, ...]:
     """What a cluster of three brokers makes of the requests: answers, closed connections, log,
     counters."""
     random = Random(seed)
-    stage = Stage(3)
-    stage.create([1, 2, 3])
-    stage.deliver()
-    leader = stage[1]
+    harness = BrokerHarness(3)
+    harness.create([1, 2, 3])
+    harness.deliver()
+    leader = harness[1]
     requests = frames(random)
     while requests:
         count = random.randint(1, 5)
@@ -86,16 +86,16 @@ def outcome(seed: int) -> tuple[Any, ...]:
         del requests[:count]
         draw = random.random()
         if draw < 0.8:
-            stage.deliver()
+            harness.deliver()
         elif draw < 0.9:
-            stage.wait(random.choice([10, 60]), deliver=False)
+            harness.wait(random.choice([10, 60]), deliver=False)
         else:
-            leader.hangs_up(random.randint(1, 3))
-    stage.change(isr=[1])
+            leader.disconnect(random.randint(1, 3))
+    harness.change(isr=[1])
     leader.run(Request(9, memoryview(frame_of(produce(b"too few"), 9, 1, "last"))))
-    stage.wait(100)
+    harness.wait(100)
     responses = [(reply.connection, reply.parts, reply.mute_ms) for reply in leader.replies]
-    return responses, leader.closed, leader.records(), stage[2].records(), accounting_of(leader)
+    return responses, leader.closed, leader.records(), harness[2].records(), accounting_of(leader)
 
 
 @pytest.mark.extended
@@ -113,9 +113,9 @@ def test_a_few_seeds_agree_in_the_quick_suite(seed: int, monkeypatch: pytest.Mon
 
 @pytest.mark.parametrize("kind", ["acks=all", "acks=1", "acks=0", "transaction", "damaged", "bus"])
 def test_every_request_passes_the_handler_once(kind: str) -> None:
-    stage = Stage(transaction_partition_verification_enable="false")
-    stage.create([1])
-    leader = stage[1]
+    harness = BrokerHarness(transaction_partition_verification_enable="false")
+    harness.create([1])
+    leader = harness[1]
 
     def send_requests() -> None:
         for number in range(101):
@@ -134,7 +134,7 @@ def test_every_request_passes_the_handler_once(kind: str) -> None:
                 request = produce(data=batch(b"value").replace(b"value", b"other"))
             frame = frame_of(request, 9, number, "client")
             if kind == "bus":
-                leader.hears(-10, bus.KafkaRequest(), bytes(frame))
+                leader.receive(-10, bus.KafkaRequest(), bytes(frame))
             else:
                 leader.run(Request(1, memoryview(frame)))
 
@@ -144,21 +144,21 @@ def test_every_request_passes_the_handler_once(kind: str) -> None:
 
 @pytest.mark.parametrize("repetitions", [0, 1], ids=["general path", "fast path"])
 def test_a_waiting_request_does_not_keep_its_frame(repetitions: int) -> None:
-    stage = replicated([1, 2])
+    harness = replicated([1, 2])
     for _ in range(1 + repetitions):
         frame = frame_of(produce(b"value"), 9, 1, "client")
-        stage[1].run(Request(1, memoryview(frame)))
-    waiters = list(stage[1].core.context.deadlines.waiters())
+        harness[1].run(Request(1, memoryview(frame)))
+    waiters = list(harness[1].core.context.deadlines.waiters())
     records = [waiter.request.topic_data[0].partition_data[0].records for waiter in waiters]  # type: ignore[attr-defined]
     assert records == [None] * (1 + repetitions)
 
 
 def test_records_that_end_after_their_frame_close_the_connection() -> None:
-    stage = Stage()
-    stage.create([1])
+    harness = BrokerHarness()
+    harness.create([1])
     data = batch(b"value")
     frame = frame_of(produce(data=data), 7, 1, "client")
-    leader = stage[1]
+    leader = harness[1]
     leader.run(Request(1, memoryview(bytearray(frame))))
     size_at = len(frame) - len(data) - 4
     frame[size_at : size_at + 4] = (len(data) + 1).to_bytes(4, "big")
@@ -167,18 +167,18 @@ def test_records_that_end_after_their_frame_close_the_connection() -> None:
 
 
 def test_a_new_leader_epoch_answers_waiting_requests_with_an_error() -> None:
-    stage = Stage(3)
-    stage.create([1, 2, 3])
-    stage.deliver()
+    harness = BrokerHarness(3)
+    harness.create([1, 2, 3])
+    harness.deliver()
     for version in (9, 12):
-        stage[1].asks(produce(b"first"), version, correlation=version)
-    stage.deliver()
-    stage[1].answers()
+        harness[1].send_request(produce(b"first"), version, correlation=version)
+    harness.deliver()
+    harness[1].answers()
     for correlation, version in ((1, 9), (2, 12)):
-        stage[1].asks(produce(b"second"), version, correlation=correlation)
-    assert not stage[1].replies
-    stage.change(leader=2)
-    for response, version in zip(stage[1].answers(), (9, 12), strict=True):
+        harness[1].send_request(produce(b"second"), version, correlation=correlation)
+    assert not harness[1].replies
+    harness.change(leader=2)
+    for response, version in zip(harness[1].answers(), (9, 12), strict=True):
         [topic] = response.responses
         [part] = topic.partition_responses
         assert part.error_code == 6, "NOT_LEADER_OR_FOLLOWER"
@@ -190,51 +190,51 @@ def test_a_repeated_batch_is_acknowledged_only_when_the_original_is_committed(
     connection: int,
 ) -> None:
     """REP-5. A response on the original's connection would wait for the original's anyway."""
-    stage = replicated([1, 2])
-    stage[1].asks(produce(b"first"), 9, connection=2)
-    stage.deliver()
-    stage[1].answers()
+    harness = replicated([1, 2])
+    harness[1].send_request(produce(b"first"), 9, connection=2)
+    harness.deliver()
+    harness[1].answers()
     request = produce(data=batch(b"value", producer_id=7, producer_epoch=0, base_sequence=0))
-    stage[1].asks(request, 9, connection=1)
-    stage[1].asks(request, 9, connection=connection)
-    assert stage[1].answers() == []
-    stage.deliver()
-    assert [produced(response).base_offset for response in stage[1].answers()] == [1, 1]
+    harness[1].send_request(request, 9, connection=1)
+    harness[1].send_request(request, 9, connection=connection)
+    assert harness[1].answers() == []
+    harness.deliver()
+    assert [produced(response).base_offset for response in harness[1].answers()] == [1, 1]
 
 
 def test_with_too_few_replicas_a_waiting_write_times_out_and_a_new_one_is_refused() -> None:
     """REP-12."""
-    stage = replicated([1, 2], min_insync_replicas="2")
-    stage[1].asks(produce(b"committed", timeout_ms=100), 9)
-    stage.deliver()
-    stage[1].answers()
-    stage[1].asks(produce(b"waiting", timeout_ms=100), 9)
-    stage.kill(2)
-    stage.change(isr=[1])
-    stage[1].asks(produce(b"new", timeout_ms=100), 9)
-    stage.wait(100)
-    errors = [produced(response).error_code for response in stage[1].answers()]
+    harness = replicated([1, 2], min_insync_replicas="2")
+    harness[1].send_request(produce(b"committed", timeout_ms=100), 9)
+    harness.deliver()
+    harness[1].answers()
+    harness[1].send_request(produce(b"waiting", timeout_ms=100), 9)
+    harness.kill(2)
+    harness.change(isr=[1])
+    harness[1].send_request(produce(b"new", timeout_ms=100), 9)
+    harness.wait(100)
+    errors = [produced(response).error_code for response in harness[1].answers()]
     assert errors == [ErrorCode.REQUEST_TIMED_OUT, ErrorCode.NOT_ENOUGH_REPLICAS]
 
 
 def test_a_request_that_cannot_be_served_the_short_way_is_remembered_once() -> None:
     """The first batch of another producer was refused, so all requests take the general way."""
-    stage = Stage(3)
-    stage.create([1, 2, 3])
+    harness = BrokerHarness(3)
+    harness.create([1, 2, 3])
     other = produce(data=batch(b"value", producer_id=5, producer_epoch=0, base_sequence=0))
     other.topic_data[0].partition_data[0].index = 4
-    stage[1].asks(other, 9, connection=2)
+    harness[1].send_request(other, 9, connection=2)
     for correlation in range(3):
-        stage[1].asks(produce(b"value"), 9, correlation=correlation)
-        stage.deliver()
-    assert len(stage[1].core.context.connections.by_number[1].produce_templates) == 1
+        harness[1].send_request(produce(b"value"), 9, correlation=correlation)
+        harness.deliver()
+    assert len(harness[1].core.context.connections.by_number[1].produce_templates) == 1
 
 
 def test_requests_with_long_names_are_not_remembered() -> None:
-    stage = Stage(3)
-    stage.create([1, 2, 3])
+    harness = BrokerHarness(3)
+    harness.create([1, 2, 3])
     for correlation, client in enumerate(("short", "long" * 1000)):
         frame = frame_of(produce(b"value"), 9, correlation, client)
-        stage[1].run(Request(1, memoryview(frame)))
-        stage.deliver()
-    assert len(stage[1].core.context.connections.by_number[1].produce_templates) == 1
+        harness[1].run(Request(1, memoryview(frame)))
+        harness.deliver()
+    assert len(harness[1].core.context.connections.by_number[1].produce_templates) == 1

@@ -22,7 +22,14 @@ from kcluster.core.metadata.quotas import (
 from kcluster.wire.bus import monitoring
 from kcluster.wire.messages import describe_client_quotas as dq
 from kcluster.wire.messages.metadata import MetadataRequest
-from tests.support.core.broker.stage import Member, Stage, fetch, fetched, produce, produced
+from tests.support.core.broker.harness import (
+    BrokerHarness,
+    Member,
+    fetch,
+    fetched,
+    produce,
+    produced,
+)
 
 USER = "ANONYMOUS"
 PRECEDENCE = [
@@ -145,14 +152,16 @@ def test_no_more_clients_are_kept_than_the_bound(monkeypatch: pytest.MonkeyPatch
 
 
 @pytest.fixture
-def stage() -> Iterator[Stage]:
-    stage = Stage(1)
-    stage.create([1])
-    return stage
+def harness() -> Iterator[BrokerHarness]:
+    harness = BrokerHarness(1)
+    harness.create([1])
+    return harness
 
 
-def limit(stage: Stage, key: str, value: float | None, entity: Entity | None = None) -> None:
-    stage.dictate(r.QuotaChanged(entity or entity_of(client_id="test"), key, value))
+def limit(
+    harness: BrokerHarness, key: str, value: float | None, entity: Entity | None = None
+) -> None:
+    harness.commit_metadata(r.QuotaChanged(entity or entity_of(client_id="test"), key, value))
 
 
 def mutes(member: Member) -> list[int]:
@@ -160,48 +169,50 @@ def mutes(member: Member) -> list[int]:
 
 
 def test_a_producer_over_its_quota_is_throttled_and_its_records_are_kept(
-    stage: Stage,
+    harness: BrokerHarness,
 ) -> None:
-    limit(stage, PRODUCER_BYTE_RATE, 100)
-    member = stage[1]
-    member.asks(produce(b"x" * 500, acks=1), 9)
+    limit(harness, PRODUCER_BYTE_RATE, 100)
+    member = harness[1]
+    member.send_request(produce(b"x" * 500, acks=1), 9)
     assert mutes(member) == [0]
     assert member.answer().throttle_time_ms == 0
-    member.asks(produce(b"x" * 500, acks=1), 9)
+    member.send_request(produce(b"x" * 500, acks=1), 9)
     (muted_ms,) = mutes(member)
     response = member.answer()
     assert produced(response).error_code == 0
     assert response.throttle_time_ms == muted_ms > 1000
     assert member.log.log_end_offset == 2
-    stage.wait(muted_ms + 1)
-    member.asks(MetadataRequest(topics=[]), 12)
+    harness.wait(muted_ms + 1)
+    member.send_request(MetadataRequest(topics=[]), 12)
     assert member.answer().throttle_time_ms == 0
-    member.hears(-3, monitoring.DescribeReplicas(1))
-    (report,) = member.heard(monitoring.Replicas)
+    member.receive(-3, monitoring.DescribeReplicas(1))
+    (report,) = member.take_messages(monitoring.Replicas)
     assert report.counters.throttled == monitoring.ThrottleCounters(1, muted_ms)
 
 
-def test_a_throttled_producer_with_acks_0_gets_no_response(stage: Stage) -> None:
-    limit(stage, PRODUCER_BYTE_RATE, 10)
-    member = stage[1]
-    member.asks(produce(b"x" * 500, acks=0), 9)
+def test_a_throttled_producer_with_acks_0_gets_no_response(harness: BrokerHarness) -> None:
+    limit(harness, PRODUCER_BYTE_RATE, 10)
+    member = harness[1]
+    member.send_request(produce(b"x" * 500, acks=0), 9)
     (reply,) = member.replies
     assert reply.parts == []
     assert reply.mute_ms > 0
 
 
-def test_a_consumer_over_its_quota_gets_no_records_until_it_has_waited(stage: Stage) -> None:
-    member = stage[1]
+def test_a_consumer_over_its_quota_gets_no_records_until_it_has_waited(
+    harness: BrokerHarness,
+) -> None:
+    member = harness[1]
     for _ in range(4):
-        member.asks(produce(b"x" * 500, acks=1), 9)
+        member.send_request(produce(b"x" * 500, acks=1), 9)
     member.answers()
-    limit(stage, CONSUMER_BYTE_RATE, 100)
+    limit(harness, CONSUMER_BYTE_RATE, 100)
     # With 11 windows, 1000 bytes may be read at once. More could never be read.
-    member.asks(fetch(0), 12)
+    member.send_request(fetch(0), 12)
     response = member.answer()
     assert response.throttle_time_ms == 0
     assert 500 < len(bytes(fetched(response).records)) < 1000
-    member.asks(fetch(1), 12)
+    member.send_request(fetch(1), 12)
     (muted_ms,) = mutes(member)
     response = member.answer()
     assert (response.error_code, response.responses) == (0, [])
@@ -210,8 +221,8 @@ def test_a_consumer_over_its_quota_gets_no_records_until_it_has_waited(stage: St
     waited_ms = 0
     while response.throttle_time_ms:
         waited_ms += response.throttle_time_ms
-        stage.wait(response.throttle_time_ms)
-        member.asks(fetch(1), 12)
+        harness.wait(response.throttle_time_ms)
+        member.send_request(fetch(1), 12)
         response = member.answer()
     # Records that were left out do not count. So it waits only because of the first answer.
     assert waited_ms < 14_000
@@ -219,73 +230,77 @@ def test_a_consumer_over_its_quota_gets_no_records_until_it_has_waited(stage: St
     assert member.core.context.traffic.total().bytes_out == read + fetched_bytes
 
 
-def test_a_batch_larger_than_the_whole_quota_is_returned_and_counts(stage: Stage) -> None:
-    limit(stage, CONSUMER_BYTE_RATE, 10)
-    member = stage[1]
+def test_a_batch_larger_than_the_whole_quota_is_returned_and_counts(harness: BrokerHarness) -> None:
+    limit(harness, CONSUMER_BYTE_RATE, 10)
+    member = harness[1]
     for _ in range(2):
-        member.asks(produce(b"x" * 5000, acks=1), 9)
+        member.send_request(produce(b"x" * 5000, acks=1), 9)
     member.answers()
-    member.asks(fetch(0), 12)
+    member.send_request(fetch(0), 12)
     response = member.answer()
     assert len(bytes(fetched(response).records)) > 5000
     assert response.throttle_time_ms > 400_000
-    member.asks(fetch(1), 12)
+    member.send_request(fetch(1), 12)
     assert member.answer().responses == []
-    stage.wait(11_000)
-    member.asks(fetch(1), 12)
+    harness.wait(11_000)
+    member.send_request(fetch(1), 12)
     assert len(bytes(fetched(member.answer()).records)) > 5000
 
 
-def test_a_fetch_that_waited_is_throttled_as_well(stage: Stage) -> None:
-    limit(stage, CONSUMER_BYTE_RATE, 10)
-    member = stage[1]
-    member.asks(fetch(0), 12, connection=2)
+def test_a_fetch_that_waited_is_throttled_as_well(harness: BrokerHarness) -> None:
+    limit(harness, CONSUMER_BYTE_RATE, 10)
+    member = harness[1]
+    member.send_request(fetch(0), 12, connection=2)
     assert member.answers() == []
-    member.asks(produce(b"x" * 500, acks=1), 9, connection=1)
+    member.send_request(produce(b"x" * 500, acks=1), 9, connection=1)
     replies = {reply.connection: reply.mute_ms for reply in member.replies}
     assert replies[1] == 0
     assert replies[2] > 0
-    member.asks(fetch(0), 12, connection=2, correlation=8)
+    member.send_request(fetch(0), 12, connection=2, correlation=8)
     assert member.replies[-1].mute_ms > 0
 
 
-def test_request_time_throttles_every_api_and_for_one_window_at_most(stage: Stage) -> None:
-    limit(stage, REQUEST_PERCENTAGE, 0.5)
-    member = stage[1]
+def test_request_time_throttles_every_api_and_for_one_window_at_most(
+    harness: BrokerHarness,
+) -> None:
+    limit(harness, REQUEST_PERCENTAGE, 0.5)
+    member = harness[1]
     ticks = iter(range(1, 10**15, 40_000_000))
     member.core.context.quotas._stopwatch = ticks.__next__
     responses: list[Any] = []
     for _ in range(5):
-        member.asks(MetadataRequest(topics=[]), 12)
+        member.send_request(MetadataRequest(topics=[]), 12)
         responses.append((mutes(member)[0], member.answer().throttle_time_ms))
     assert responses[0] == (0, 0)
     assert responses[-1] == (1000, 1000)
 
 
-def test_each_response_of_a_pipeline_has_its_throttle_time(stage: Stage) -> None:
-    limit(stage, PRODUCER_BYTE_RATE, 100)
-    member = stage[1]
+def test_each_response_of_a_pipeline_has_its_throttle_time(harness: BrokerHarness) -> None:
+    limit(harness, PRODUCER_BYTE_RATE, 100)
+    member = harness[1]
     for number in range(4):
-        member.asks(produce(b"x" * 1000, acks=1), 9, correlation=number)
+        member.send_request(produce(b"x" * 1000, acks=1), 9, correlation=number)
     muted = mutes(member)
     assert muted == sorted(muted)
     assert [response.throttle_time_ms for response in member.answers()] == muted
     assert muted[-1] > 20_000
 
 
-def test_clients_without_a_quota_are_not_measured(stage: Stage) -> None:
-    limit(stage, PRODUCER_BYTE_RATE, 1, entity_of(client_id="somebody else"))
-    member = stage[1]
-    member.asks(produce(b"x" * 5000, acks=1), 9)
+def test_clients_without_a_quota_are_not_measured(harness: BrokerHarness) -> None:
+    limit(harness, PRODUCER_BYTE_RATE, 1, entity_of(client_id="somebody else"))
+    member = harness[1]
+    member.send_request(produce(b"x" * 5000, acks=1), 9)
     assert mutes(member) == [0]
-    limit(stage, PRODUCER_BYTE_RATE, None, entity_of(client_id="somebody else"))
+    limit(harness, PRODUCER_BYTE_RATE, None, entity_of(client_id="somebody else"))
     assert not member.core.context.quotas.is_active
 
 
 # --- DescribeClientQuotas ---------------------------------------------------------------------
 
 
-def described(stage: Stage, *components: tuple[str, int, str | None], strict: bool = False) -> Any:
+def described(
+    harness: BrokerHarness, *components: tuple[str, int, str | None], strict: bool = False
+) -> Any:
     request = dq.DescribeClientQuotasRequest(
         components=[
             dq.ComponentData(entity_type=kind, match_type=match_type, match=match)
@@ -293,8 +308,8 @@ def described(stage: Stage, *components: tuple[str, int, str | None], strict: bo
         ],
         strict=strict,
     )
-    stage[1].asks(request, 1)
-    response = stage[1].answer()
+    harness[1].send_request(request, 1)
+    response = harness[1].answer()
     if response.error_code:
         return response.error_code, response.error_message
     return {
@@ -303,33 +318,33 @@ def described(stage: Stage, *components: tuple[str, int, str | None], strict: bo
     }
 
 
-def test_a_filter_matches_the_same_entities_as_in_kafka(stage: Stage) -> None:
+def test_a_filter_matches_the_same_entities_as_in_kafka(harness: BrokerHarness) -> None:
     for entity in PRECEDENCE:
-        limit(stage, PRODUCER_BYTE_RATE, 5, entity)
+        limit(harness, PRODUCER_BYTE_RATE, 5, entity)
     all_entities = set(PRECEDENCE)
-    assert described(stage) == all_entities
-    assert described(stage, strict=True) == set()
+    assert described(harness) == all_entities
+    assert described(harness, strict=True) == set()
     exact = 0
     default = 1
     any_name = 2
-    assert described(stage, ("client-id", exact, "app")) == {
+    assert described(harness, ("client-id", exact, "app")) == {
         entity_of(USER, "app"),
         entity_of(None, "app"),
         entity_of(client_id="app"),
     }
-    assert described(stage, ("client-id", exact, "app"), strict=True) == {
+    assert described(harness, ("client-id", exact, "app"), strict=True) == {
         entity_of(client_id="app")
     }
-    assert described(stage, ("user", default, None), strict=True) == {entity_of(None)}
-    assert described(stage, ("user", any_name, None), strict=True) == {
+    assert described(harness, ("user", default, None), strict=True) == {entity_of(None)}
+    assert described(harness, ("user", any_name, None), strict=True) == {
         entity_of(USER),
         entity_of(None),
     }
-    assert described(stage, ("user", exact, USER), ("client-id", any_name, None)) == {
+    assert described(harness, ("user", exact, USER), ("client-id", any_name, None)) == {
         entity_of(USER, "app"),
         entity_of(USER, None),
     }
-    assert described(stage, ("ip", any_name, None)) == set()
+    assert described(harness, ("ip", any_name, None)) == set()
 
 
 @pytest.mark.parametrize(
@@ -362,6 +377,6 @@ def test_a_filter_matches_the_same_entities_as_in_kafka(stage: Stage) -> None:
     ],
 )
 def test_an_invalid_filter_is_refused_with_kafkas_message(
-    stage: Stage, components: list[tuple[str, int, str | None]], code: int, text: str
+    harness: BrokerHarness, components: list[tuple[str, int, str | None]], code: int, text: str
 ) -> None:
-    assert described(stage, *components) == (code, text)
+    assert described(harness, *components) == (code, text)

@@ -27,7 +27,8 @@ from kcluster.wire.messages import create_topics as create
 from kcluster.wire.records import batches
 from kcluster.wire.records.compression import Compression
 from kcluster.wire.security import Security
-from tests.support.core.broker.shares.stage import (
+from tests.support.core.broker.harness import batch, produce, produced
+from tests.support.core.broker.shares.harness import (
     ACCEPT,
     GAP,
     LOCK_MS,
@@ -38,7 +39,6 @@ from tests.support.core.broker.shares.stage import (
     STATE_ID,
     Queue,
 )
-from tests.support.core.broker.stage import batch, produce, produced
 
 TOPIC = "dlq.orders"
 TOPIC_ID = bytes(range(64, 80))
@@ -59,19 +59,21 @@ class Letters(Queue):
             self.create()
 
     def set(self, resource: int, name: str, configs: dict[str, Any]) -> None:
-        self.stage.dictate(
+        self.harness.commit_metadata(
             *(r.ConfigChanged(resource, name, *config) for config in configs.items())
         )
 
     def create(self) -> None:
-        self.stage.dictate(r.TopicCreated(TOPIC, TOPIC_ID))
+        self.harness.commit_metadata(r.TopicCreated(TOPIC, TOPIC_ID))
         self.set(TOPIC_RESOURCE, TOPIC, {ENABLED: "true"})
         self.elect(TOPIC_ID, 1)
 
     def shrink(self, topic: bytes, isr: list[int]) -> None:
         """Change the ISR of partition 0, without a new leader epoch."""
-        state = self.stage[1].core.image.topic_by_id(topic).partitions[0]
-        self.stage.dictate(replace(state, isr=isr, partition_epoch=state.partition_epoch + 1))
+        state = self.harness[1].core.image.topic_by_id(topic).partitions[0]
+        self.harness.commit_metadata(
+            replace(state, isr=isr, partition_epoch=state.partition_epoch + 1)
+        )
 
     def write(self, *values: bytes, **options: Any) -> Letters:
         assert not produced(self.ask(produce(data=batch(*values, **options)), 9)).error_code
@@ -83,7 +85,7 @@ class Letters(Queue):
         assert worker.acknowledge((0, count - 1, REJECT)) == ErrorCode.NONE
 
     def records(self, id: int = 1) -> list[batches.Record]:
-        log = self.stage[id].core.replicas[TopicPartition(TOPIC, 0)].log
+        log = self.harness[id].core.replicas[TopicPartition(TOPIC, 0)].log
         return list(log.read_records(0, log.high_watermark))
 
     def letters(self, id: int = 1) -> list[tuple[int, int, str]]:
@@ -92,7 +94,7 @@ class Letters(Queue):
         return [(int(at), int(count), text.decode()) for _, _, at, _, count, text in values]
 
     def failures(self) -> list[str]:
-        return [trace.failure for trace in self.stage[1].traced(traces.DeadLettersWritten)]
+        return [trace.failure for trace in self.harness[1].traced(traces.DeadLettersWritten)]
 
 
 def test_a_letter_has_kafkas_headers_and_on_request_the_key_and_the_value() -> None:
@@ -115,7 +117,7 @@ def test_a_letter_has_kafkas_headers_and_on_request_the_key_and_the_value() -> N
         ("delivery.count", b"1"),
         ("message", REJECTED.encode()),
     ]
-    assert queue.stage[1].traced(traces.DeadLettersWritten) == [
+    assert queue.harness[1].traced(traces.DeadLettersWritten) == [
         traces.DeadLettersWritten(
             topic="orders",
             partition=0,
@@ -138,14 +140,14 @@ def test_each_end_of_the_last_delivery_gets_a_letter_but_no_acceptance_or_gap() 
     worker.fetch()
     assert worker.fetch([(0, 5, RELEASE)]) == [(0, 5, 2)]
     worker.acknowledge((0, 3, [ACCEPT, GAP, REJECT, RELEASE]))
-    queue.stage.wait(LOCK_MS - 10)
+    queue.harness.wait(LOCK_MS - 10)
     worker.acknowledge((5, 5, RENEW), is_renew_ack=True)
-    queue.stage.wait(20)
+    queue.harness.wait(20)
     assert queue.letters() == [(2, 2, REJECTED), (3, 2, EXCEEDED), (4, 2, EXCEEDED)]
     worker.hang_up()
     assert queue.letters()[3:] == [(5, 2, EXCEEDED)]
     assert queue.stored() == (6, [])
-    assert not list(queue.stage[1].core.context.shares.all_partitions())
+    assert not list(queue.harness[1].core.context.shares.all_partitions())
 
 
 def test_no_letter_is_written_before_its_record_is_stored_as_archiving() -> None:
@@ -153,12 +155,14 @@ def test_no_letter_is_written_before_its_record_is_stored_as_archiving() -> None
     worker = queue.worker()
     worker.fetch()
     worker.begin_acknowledge((0, 0, REJECT))
-    first = queue.stage.wires
-    queue.stage.wires = []
+    first = queue.harness.wires
+    queue.harness.wires = []
     worker.begin_acknowledge((1, 1, REJECT))
-    queue.stage.wires = first
+    queue.harness.wires = first
     writes = itertools.count()
-    queue.stage.deliver(lambda _, __, sent: isinstance(sent, bus.ShareRequest) and next(writes) > 0)
+    queue.harness.deliver(
+        lambda _, __, sent: isinstance(sent, bus.ShareRequest) and next(writes) > 0
+    )
     assert queue.stored() == (0, [(0, 0, ARCHIVING, 1)])
     assert queue.letters() == [(0, 1, REJECTED)]
 
@@ -171,22 +175,22 @@ def test_a_record_gets_its_letter_at_whichever_step_a_leader_is_killed(victim: b
     for steps in itertools.count():
         queue = Letters(3).write(b"poison")
         queue.elect(victim, 2)
-        stage = queue.stage
+        harness = queue.harness
         worker = queue.worker(to=2 if victim == ORDERS else 1)
         worker.fetch()
         assert worker.fetch([(0, 0, RELEASE)]) == [(0, 0, 2)]
         worker.begin_acknowledge((0, 0, RELEASE))
         for _ in range(steps):
-            stage.deliver_one(0)
-        is_last = not stage.wires
-        stage.kill(2)
+            harness.deliver_one(0)
+        is_last = not harness.wires
+        harness.kill(2)
         for topic in ORDERS, STATE_ID, TOPIC_ID:
             if topic == victim:
                 queue.elect(topic, 3, isr=[1, 3])
             else:
                 queue.shrink(topic, [1, 3])
-        stage.wait(PAUSES_MS[0] + 100)
-        stage[1].answers()
+        harness.wait(PAUSES_MS[0] + 100)
+        harness[1].answers()
         worker = queue.worker("b", to=3 if victim == ORDERS else 1)
         if again := worker.fetch():
             assert again == [(0, 0, 2)]
@@ -211,7 +215,7 @@ def test_a_new_leader_infers_the_cause_and_its_predecessor_stops() -> None:
     queue.elect(ORDERS, 2)
     queue.elect(TOPIC_ID, 1)
     assert queue.worker(to=2).fetch() == []
-    queue.stage.wait(sum(PAUSES_MS))
+    queue.harness.wait(sum(PAUSES_MS))
     assert queue.letters() == [(0, 1, REJECTED), (1, 2, EXCEEDED)]
     assert not queue.failures()
 
@@ -241,10 +245,10 @@ def test_a_topic_without_a_leader_holds_up_the_start_offset_for_five_attempts() 
     queue = Letters().fill(1)
     queue.elect(TOPIC_ID, -1)
     queue.reject()
-    queue.stage.wait(sum(PAUSES_MS) - 100)
+    queue.harness.wait(sum(PAUSES_MS) - 100)
     assert queue.stored() == (0, [(0, 0, ARCHIVING, 1)])
     assert queue.worker("b").fetch() == []
-    queue.stage.wait(200)
+    queue.harness.wait(200)
     assert queue.stored() == (1, [])
     assert queue.failures() == ["5 attempts failed, NOT_LEADER_OR_FOLLOWER: no leader"]
 
@@ -257,15 +261,15 @@ def test_a_lost_request_is_repeated_and_others_wait_while_too_many_bytes_are_und
     worker = queue.worker()
     worker.fetch()
     worker.begin_acknowledge((0, 0, REJECT))
-    queue.stage.deliver(lambda _, __, sent: isinstance(sent, bus.KafkaRequest))
+    queue.harness.deliver(lambda _, __, sent: isinstance(sent, bus.KafkaRequest))
     worker.answer()
     for name in "bc":
         other = queue.worker(name, partitions=(1,))
         other.fetch()
         other.hang_up()
-    queue.stage.wait(TIMEOUT_MS - 100)
+    queue.harness.wait(TIMEOUT_MS - 100)
     assert queue.letters() == []
-    queue.stage.wait(PAUSES_MS[0] + 100)
+    queue.harness.wait(PAUSES_MS[0] + 100)
     assert queue.letters() == [(0, 2, EXCEEDED), (0, 1, REJECTED)]
 
 
@@ -274,16 +278,16 @@ def test_a_missing_topic_is_created_on_request(error: ErrorCode) -> None:
     queue = Letters(exists=False).fill(1)
     queue.set(BROKER_RESOURCE, "", {AUTO_CREATE: "true"})
     queue.reject()
-    broker = queue.stage[1]
-    [forward] = broker.heard(bus.Forward)
-    [[body]] = filter(None, queue.stage.payloads)
+    broker = queue.harness[1]
+    [forward] = broker.take_messages(bus.Forward)
+    [[body]] = filter(None, queue.harness.payloads)
     [topic] = decode(create.CreateTopicsRequest, body, forward.api_version).topics
     assert (topic.name, topic.configs[0].name, topic.configs[0].value) == (TOPIC, ENABLED, "true")
     if not error:
         queue.create()
     result = create.CreatableTopicResult(name=TOPIC, error_code=error, error_message=None)
     response = encode(create.CreateTopicsResponse(topics=[result]), forward.api_version)
-    broker.hears(COORDINATOR, bus.Forwarded(forward.correlation, 0), bytes(response))
+    broker.receive(COORDINATOR, bus.Forwarded(forward.correlation, 0), bytes(response))
     queue.settle()
     assert queue.failures() == [error.name if error else ""]
     assert queue.stored() == (1, [])
@@ -291,7 +295,7 @@ def test_a_missing_topic_is_created_on_request(error: ErrorCode) -> None:
 
 def test_before_level_2_of_the_feature_a_group_has_no_letters() -> None:
     queue = Letters().fill(1)
-    queue.stage.dictate(r.FeatureChanged("share.version", 1))
+    queue.harness.commit_metadata(r.FeatureChanged("share.version", 1))
     queue.reject()
     assert (queue.stored(), queue.letters(), queue.failures()) == ((1, []), [], [])
 
@@ -313,7 +317,7 @@ def test_a_batch_ends_when_enough_was_read_for_it(monkeypatch: pytest.MonkeyPatc
     worker = queue.worker()
     worker.fetch()
     worker.acknowledge((0, 5, [REJECT, ACCEPT] * 3))
-    log = queue.stage[1].core.replicas[TopicPartition(TOPIC, 0)].log
+    log = queue.harness[1].core.replicas[TopicPartition(TOPIC, 0)].log
     assert len(list(log.headers(0, 3))) == 2
     assert [record.value for record in queue.records()] == [b"poison"] * 3
 
@@ -325,7 +329,7 @@ def test_a_deleted_or_invalid_record_gets_a_letter_without_a_copy() -> None:
     queue = Letters().write(b"deleted")
     queue.ask(produce(data=bytes(invalid)), 9)
     worker = queue.write(b"valid").worker()
-    broker = queue.stage[1]
+    broker = queue.harness[1]
     assert worker.fetch() == [(0, 2, 1)]
     broker.log.advance_log_start(broker.turn, 1)
     worker.acknowledge((0, 2, REJECT))
@@ -344,9 +348,9 @@ def test_letters_need_no_acl_and_pass_a_quota_for_all_clients() -> None:
             operation=Operation.ALL,
             permission=Permission.ALLOW,
         )
-        queue.stage.dictate(r.AclCreated(acl))
+        queue.harness.commit_metadata(r.AclCreated(acl))
     queue.fill(1)
-    queue.stage.dictate(r.QuotaChanged((("client-id", None),), "producer_byte_rate", 1.0))
+    queue.harness.commit_metadata(r.QuotaChanged((("client-id", None),), "producer_byte_rate", 1.0))
     queue.reject()
     assert (queue.stored(), queue.letters()) == ((1, []), [(0, 1, REJECTED)])
 
@@ -355,7 +359,7 @@ def test_letters_need_no_acl_and_pass_a_quota_for_all_clients() -> None:
 def test_a_broker_imports_the_code_for_letters_only_when_it_has_one_to_write() -> None:
     program = """
 import sys
-from tests.support.core.broker.shares.stage import REJECT, Queue
+from tests.support.core.broker.shares.harness import REJECT, Queue
 worker = Queue().fill(1).worker()
 worker.fetch()
 assert not worker.acknowledge((0, 0, REJECT))

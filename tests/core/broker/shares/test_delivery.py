@@ -21,7 +21,8 @@ from kcluster.wire.messages.share_fetch import ForgottenTopic
 from kcluster.wire.records.batches import TRANSACTIONAL
 from kcluster.wire.records.markers import Marker, build_marker
 from kcluster.wire.security import Security
-from tests.support.core.broker.shares.stage import (
+from tests.support.core.broker.harness import batch, produce, values_of
+from tests.support.core.broker.shares.harness import (
     ACCEPT,
     GAP,
     LOCK_MS,
@@ -34,7 +35,6 @@ from tests.support.core.broker.shares.stage import (
     error_of,
     parts_of,
 )
-from tests.support.core.broker.stage import batch, produce, values_of
 
 NONE = ErrorCode.NONE
 NOT_HELD = ErrorCode.INVALID_RECORD_STATE
@@ -121,8 +121,8 @@ def test_an_acknowledgement_for_each_record_is_served_without_a_pause() -> None:
     worker = queue.worker()
     worker.fetch()
     worker.begin_acknowledge((0, 1999, [ACCEPT, RELEASE] * 1000))
-    queue.stage.deliver()
-    assert error_of(queue.stage[1].answer()) == NONE
+    queue.harness.deliver()
+    assert error_of(queue.harness[1].answer()) == NONE
 
 
 def test_later_attempts_have_fewer_records_and_the_last_one_archives() -> None:
@@ -135,7 +135,7 @@ def test_later_attempts_have_fewer_records_and_the_last_one_archives() -> None:
         worker.acknowledge((first, last, RELEASE))
     assert deliveries == [(0, 7, 1), (0, 7, 2), (0, 7, 3), (0, 3, 4), (0, 0, 5), (1, 1, 5)]
     assert queue.stored()[0] == 2
-    last_trace = queue.stage[1].traced(RecordsReturned)[-1]
+    last_trace = queue.harness[1].traced(RecordsReturned)[-1]
     assert last_trace == RecordsReturned(
         topic="orders",
         partition=0,
@@ -172,12 +172,12 @@ def test_a_lock_ends_unless_it_is_renewed() -> None:
     a = queue.worker("a")
     b = queue.worker("b")
     a.fetch()
-    queue.stage.wait(LOCK_MS - 1000)
+    queue.harness.wait(LOCK_MS - 1000)
     assert a.acknowledge((1, 1, RENEW), is_renew_ack=True) == NONE
-    queue.stage.wait(1000)
+    queue.harness.wait(1000)
     assert b.fetch() == [(0, 0, 2)]
     assert a.acknowledge((0, 0, ACCEPT)) == NOT_HELD
-    queue.stage.wait(LOCK_MS - 900)
+    queue.harness.wait(LOCK_MS - 900)
     assert b.fetch() == [(1, 1, 2)]
 
 
@@ -195,10 +195,10 @@ def test_a_renewal_can_be_forbidden_and_gets_no_records() -> None:
 def test_no_lock_ends_while_the_broker_stands_still() -> None:
     queue = Queue().fill(1)
     queue.worker().fetch()
-    queue.stage.now_ms += 2 * LOCK_MS
-    queue.stage[1].run(ProcessStalled(2 * LOCK_MS))
-    queue.stage.wait(1000)
-    assert not queue.stage[1].traced(RecordsReturned)
+    queue.harness.now_ms += 2 * LOCK_MS
+    queue.harness[1].run(ProcessStalled(2 * LOCK_MS))
+    queue.harness.wait(1000)
+    assert not queue.harness[1].traced(RecordsReturned)
 
 
 def test_at_the_limit_of_records_in_flight_only_released_ones_come() -> None:
@@ -229,7 +229,7 @@ def test_a_waiting_fetch_gets_a_released_record_at_once() -> None:
     a.begin_acknowledge((0, 0, RELEASE))
     queue.settle()
     [fetched] = (
-        response for response in queue.stage[1].answers() if "Fetch" in type(response).__name__
+        response for response in queue.harness[1].answers() if "Fetch" in type(response).__name__
     )
     assert acquired(fetched) == [(0, 0, 2)]
 
@@ -241,7 +241,7 @@ def test_an_acknowledgement_does_not_wait_behind_an_empty_fetch() -> None:
     worker.begin_fetch(max_wait_ms=5000)
     worker.begin_acknowledge((0, 0, ACCEPT))
     queue.settle()
-    assert [error_of(response) for response in queue.stage[1].answers()] == [NONE, NONE]
+    assert [error_of(response) for response in queue.harness[1].answers()] == [NONE, NONE]
 
 
 # --- sessions -----------------------------------------------------------------------------
@@ -284,7 +284,7 @@ def test_a_member_may_acknowledge_records_of_a_partition_that_it_has_forgotten()
     worker.fetch(max_records=1)
     assert worker.fetch(topics=[], forgotten_topics_data=[ForgottenTopic(ORDERS, [0])]) == []
     assert worker.acknowledge((0, 0, ACCEPT)) == NONE
-    assert not list(queue.stage[1].core.context.shares.all_partitions())
+    assert not list(queue.harness[1].core.context.shares.all_partitions())
 
 
 def test_a_session_needs_the_next_epoch() -> None:
@@ -313,14 +313,14 @@ def test_a_right_is_checked_for_each_partition_of_the_session() -> None:
 
     queue = Queue(security=Security(has_acls=True))
     topic = rule(Resource.TOPIC, "orders")
-    queue.stage.dictate(r.AclCreated(rule(Resource.GROUP, "g")), r.AclCreated(topic))
+    queue.harness.commit_metadata(r.AclCreated(rule(Resource.GROUP, "g")), r.AclCreated(topic))
     worker = queue.fill(1, 1).worker()
     worker.fetch(max_records=1)
-    queue.stage.dictate(r.AclDeleted(topic))
+    queue.harness.commit_metadata(r.AclDeleted(topic))
     worker.begin_fetch(topics=[])
     assert error_of(worker.answer()) == ErrorCode.TOPIC_AUTHORIZATION_FAILED
     assert worker.acknowledge((0, 0, ACCEPT)) == ErrorCode.TOPIC_AUTHORIZATION_FAILED
-    queue.stage.dictate(r.AclCreated(topic))
+    queue.harness.commit_metadata(r.AclCreated(topic))
     assert worker.fetch(topics=[]) == [(1, 1, 1)]
 
 
@@ -365,7 +365,7 @@ def test_deleted_records_are_archived_when_nobody_holds_them() -> None:
 )
 def test_markers_are_skipped_and_aborted_records_if_wanted(isolation: str, expected: Any) -> None:
     queue = Queue(isolation_level=isolation)
-    broker = queue.stage[1]
+    broker = queue.harness[1]
     for id, commits in ((1, False), (2, True), (3, None)):
         data = batch(
             b"x", b"y", producer_id=id, producer_epoch=0, base_sequence=0, attributes=TRANSACTIONAL
@@ -383,8 +383,8 @@ def test_monitoring_shows_who_holds_which_records() -> None:
     worker = queue.worker()
     worker.fetch()
     worker.acknowledge((1, 1, RELEASE), (2, 2, ACCEPT))
-    queue.stage[1].hears(-7, monitoring.DescribeShares(1, "g"))
-    [response] = queue.stage[1].heard(monitoring.Shares)
+    queue.harness[1].receive(-7, monitoring.DescribeShares(1, "g"))
+    [response] = queue.harness[1].take_messages(monitoring.Shares)
     [live] = (partition for partition in response.partitions if partition.is_live)
     assert [
         (offset_range.state, offset_range.delivery_count, offset_range.member_id)

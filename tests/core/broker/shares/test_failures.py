@@ -9,9 +9,9 @@ from kcluster.wire.apis import SHARE_FETCH
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.messages.share_fetch import FetchPartition, FetchTopic
-from tests.support.core.broker.groups_stage import OFFSETS_ID
+from tests.support.core.broker.groups_harness import OFFSETS_ID
 from tests.support.core.broker.request_faults import set_faults
-from tests.support.core.broker.shares.stage import (
+from tests.support.core.broker.shares.harness import (
     ACCEPT,
     ORDERS,
     RELEASE,
@@ -70,17 +70,17 @@ def test_a_new_share_coordinator_has_the_state() -> None:
 def test_a_lost_write_is_repeated_and_changes_nothing_when_it_arrives_late() -> None:
     queue = Queue().fill(2)
     worker = queue.worker()
-    stage = queue.stage
+    harness = queue.harness
     worker.fetch()
     worker.begin_acknowledge((0, 0, ACCEPT))
-    late = stage.wires
-    stage.wires = []
-    stage.wait(RESPONSE_MS - 1)
-    assert not stage[1].answers()
-    stage.wait(100)
+    late = harness.wires
+    harness.wires = []
+    harness.wait(RESPONSE_MS - 1)
+    assert not harness[1].answers()
+    harness.wait(100)
     assert error_of(worker.answer()) == ErrorCode.NONE
     worker.acknowledge((1, 1, ACCEPT))
-    stage.wires = late
+    harness.wires = late
     queue.settle()
     assert queue.stored() == (2, [])
 
@@ -91,19 +91,19 @@ def test_without_a_coordinator_nothing_is_confirmed_or_delivered_until_it_return
     worker.fetch(max_records=1)
     queue.elect(STATE_ID, -1)
     worker.begin_fetch([(0, 0, ACCEPT)])
-    queue.stage.wait(5000)
+    queue.harness.wait(5000)
     [part] = parts_of(worker.answer())
     assert (part.error_code, part.acquired_records) == (0, [])
     assert part.acknowledge_error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE
     queue.elect(STATE_ID, 1)
-    queue.stage.wait(500)
+    queue.harness.wait(500)
     assert worker.fetch() == [(1, 1, 1)]
 
 
 def test_records_that_replace_lost_ones_are_delivered() -> None:
     queue = Queue(2).fill(2)
-    disk = queue.stage[2].disk
-    queue.stage.kill(2)
+    disk = queue.harness[2].disk
+    queue.harness.kill(2)
     queue.elect(ORDERS, 1, isr=[1])
     queue.elect(STATE_ID, 1, isr=[1])
     queue.lead(1, isr=[1])
@@ -111,7 +111,7 @@ def test_records_that_replace_lost_ones_are_delivered() -> None:
     assert worker.fetch() == [(0, 4, 1)]
     worker.acknowledge((0, 4, ACCEPT))
     # Broker 2 has only the first two records, and is elected nevertheless.
-    queue.stage.start(2, incarnation=2, disk=disk)
+    queue.harness.start(2, incarnation=2, disk=disk)
     queue.elect(ORDERS, 2, isr=[2])
     assert queue.fill(4, to=2).worker(to=2).fetch() == [(2, 5, 1)]
 
@@ -121,7 +121,7 @@ def test_the_states_of_a_deleted_topic_are_deleted() -> None:
     worker = queue.worker()
     worker.fetch()
     assert len(queue.states()) == 2
-    queue.stage.dictate(r.TopicDeleted(ORDERS))
+    queue.harness.commit_metadata(r.TopicDeleted(ORDERS))
     assert not queue.states()
     assert worker.acknowledge((0, 0, ACCEPT)) == ErrorCode.UNKNOWN_TOPIC_ID
 
@@ -129,23 +129,23 @@ def test_the_states_of_a_deleted_topic_are_deleted() -> None:
 def test_all_states_are_deleted_with_the_topic_of_the_groups() -> None:
     queue = Queue()
     queue.join()
-    queue.stage.dictate(r.TopicDeleted(OFFSETS_ID))
+    queue.harness.commit_metadata(r.TopicDeleted(OFFSETS_ID))
     assert not queue.states()
 
 
 def test_messages_of_a_process_that_is_no_broker_are_ignored() -> None:
-    broker = Queue().stage[1]
+    broker = Queue().harness[1]
     for message in (bus.ShareRequest(1), bus.ShareResponse(1), bus.KafkaResponse()):
-        broker.hears(77, message)
-        broker.hears(77, message, b"\xc1")
-    assert not broker.stage.wires
+        broker.receive(77, message)
+        broker.receive(77, message, b"\xc1")
+    assert not broker.harness.wires
 
 
 def test_a_fault_for_one_topic_leaves_no_session_that_lacks_this_topic() -> None:
     queue = Queue().fill(1)
     worker = queue.worker()
     error = ErrorCode.KAFKA_STORAGE_ERROR
-    set_faults(queue.stage[1], RequestFault(api=SHARE_FETCH, topic="orders", error=error))
+    set_faults(queue.harness[1], RequestFault(api=SHARE_FETCH, topic="orders", error=error))
     worker.begin_fetch(topics=[FetchTopic(id, [FetchPartition(0)]) for id in (ORDERS, STATE_ID)])
     assert error_of(worker.answer()) == error
     worker.begin_fetch(topics=[])
@@ -159,6 +159,6 @@ def test_a_group_that_does_not_exist_gets_no_records_and_no_state() -> None:
     worker.begin_fetch()
     assert acquired(worker.answer(100)) == []
     worker.hang_up()
-    queue.stage.wait(100)
+    queue.harness.wait(100)
     assert not queue.states()
-    assert not list(queue.stage[1].core.context.shares.all_partitions())
+    assert not list(queue.harness[1].core.context.shares.all_partitions())

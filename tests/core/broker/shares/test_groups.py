@@ -21,9 +21,9 @@ from kcluster.wire.messages import describe_share_group_offsets as describe
 from kcluster.wire.messages.delete_groups import DeleteGroupsRequest
 from kcluster.wire.messages.list_groups import ListGroupsRequest
 from kcluster.wire.messages.share_group_describe import ShareGroupDescribeRequest
-from tests.support.core.broker.groups_stage import commit, errors_of, join
+from tests.support.core.broker.groups_harness import commit, errors_of, join
 from tests.support.core.broker.heartbeats import beat as consumer_beat
-from tests.support.core.broker.shares.stage import ACCEPT, ORDERS, STATE_ID, Queue, acquired, beat
+from tests.support.core.broker.shares.harness import ACCEPT, ORDERS, STATE_ID, Queue, acquired, beat
 from tests.support.core.coordinators.groups.assigning import assign_share_partitions
 
 
@@ -79,7 +79,7 @@ def test_partitions_are_assigned_when_they_have_a_state() -> None:
     first = queue.ask(beat(), 1)
     assert (partitions(first), first.heartbeat_interval_ms) == ([], 50)
     queue.elect(STATE_ID, 1)
-    queue.stage.wait(100)
+    queue.harness.wait(100)
     second = queue.ask(beat(epoch=first.member_epoch), 1)
     assert (partitions(second), second.heartbeat_interval_ms) == ([0, 1], 5000)
     assert queue.ask(beat(epoch=second.member_epoch), 1).assignment is None
@@ -91,11 +91,11 @@ def test_a_new_member_gets_its_partitions_at_once_and_a_silent_one_is_removed() 
     assert partitions(queue.ask(beat("b"), 1)) == [1]
     for _ in range(2):  # the first answer may be lost
         assert partitions(queue.ask(beat("a", epoch), 1)) == [0]
-    queue.stage.wait(30_000)
+    queue.harness.wait(30_000)
     queue.ask(beat("a", epoch + 1), 1)
-    queue.stage.wait(20_000)
+    queue.harness.wait(20_000)
     assert partitions(queue.ask(beat("a", epoch + 1), 1)) == [0, 1]
-    assert queue.stage[1].traced(ShareGroupChanged)[-1].change == MemberChangeKind.SESSION_EXPIRED
+    assert queue.harness[1].traced(ShareGroupChanged)[-1].change == MemberChangeKind.SESSION_EXPIRED
     assert queue.ask(beat("b", epoch + 1), 1).error_code == ErrorCode.UNKNOWN_MEMBER_ID
     for wrong in (epoch, epoch + 3):
         assert queue.ask(beat("a", wrong), 1).error_code == ErrorCode.FENCED_MEMBER_EPOCH
@@ -104,7 +104,7 @@ def test_a_new_member_gets_its_partitions_at_once_and_a_silent_one_is_removed() 
 def test_an_added_partition_begins_with_its_first_record() -> None:
     queue = Queue(auto_offset_reset="latest")
     epoch = queue.join().member_epoch
-    queue.stage.dictate(
+    queue.harness.commit_metadata(
         r.PartitionChanged(
             topic_id=ORDERS,
             partition=2,
@@ -126,7 +126,7 @@ def test_a_new_coordinator_has_the_members_and_finishes_the_initialization() -> 
     queue.elect(STATE_ID, -1)
     epoch = queue.ask(beat(), 1).member_epoch
     queue.lead(2).elect(STATE_ID, 1)
-    queue.stage.wait(100)
+    queue.harness.wait(100)
     assert partitions(queue.ask(beat(epoch=epoch), 1, to=2)) == [0, 1]
     group = described(queue, to=2)
     assert (group.group_state, [member.member_id for member in group.members]) == ("Stable", ["a"])
@@ -137,9 +137,9 @@ def test_a_reset_that_waits_learns_at_once_that_another_broker_coordinates() -> 
     queue.elect(STATE_ID, -1)
     queue.say(reset_to(0), 0)
     queue.settle()
-    assert queue.stage[1].answers() == []
+    assert queue.harness[1].answers() == []
     queue.lead(2)
-    assert queue.stage[1].answer().error_code == ErrorCode.NOT_COORDINATOR
+    assert queue.harness[1].answer().error_code == ErrorCode.NOT_COORDINATOR
 
 
 def test_an_id_belongs_to_one_type_of_group() -> None:
@@ -156,7 +156,7 @@ def test_an_id_belongs_to_one_type_of_group() -> None:
 
 def test_the_feature_can_be_turned_off() -> None:
     queue = Queue()
-    queue.stage.dictate(r.FeatureChanged("share.version", 0))
+    queue.harness.commit_metadata(r.FeatureChanged("share.version", 0))
     assert queue.ask(beat(), 1).error_code == ErrorCode.UNSUPPORTED_VERSION
 
 
@@ -196,14 +196,14 @@ def test_no_state_from_before_a_reset_returns() -> None:
 def test_a_late_reset_changes_nothing() -> None:
     queue = Queue().fill(2)
     queue.say(reset_to(0), 0)
-    repeated = list(queue.stage.wires)
+    repeated = list(queue.harness.wires)
     queue.settle()
-    queue.stage[1].answer()
+    queue.harness[1].answer()
     worker = queue.worker()
     worker.fetch()
     worker.acknowledge((0, 1, ACCEPT))
     assert repeated
-    queue.stage.wires = repeated
+    queue.harness.wires = repeated
     queue.settle()
     assert queue.stored() == (2, [])
 
@@ -211,11 +211,11 @@ def test_a_late_reset_changes_nothing() -> None:
 def test_a_late_reset_does_not_bring_a_deleted_state_back() -> None:
     queue = Queue().fill(5)
     queue.say(reset_to(4), 0)
-    late = list(queue.stage.wires)
+    late = list(queue.harness.wires)
     queue.settle()
-    queue.stage[1].answer()
+    queue.harness[1].answer()
     queue.ask(DeleteGroupsRequest(["g"]), 2)
-    queue.stage.wires = late
+    queue.harness.wires = late
     queue.settle()
     assert queue.worker().fetch() == [(0, 4, 1)]
 
@@ -257,20 +257,20 @@ def test_a_group_is_not_reported_as_missing_before_its_deletion_is_committed() -
     groups.ask(beat(epoch=-1), 1)
     groups.say(DeleteGroupsRequest(["g"]), 2)
     groups.say(ShareGroupDescribeRequest(["g"]), 1)
-    assert groups.stage[1].answers() == []
+    assert groups.harness[1].answers() == []
     groups.settle()
-    assert groups.stage[1].answers()[-1].groups[0].error_message == "Group g not found."
+    assert groups.harness[1].answers()[-1].groups[0].error_message == "Group g not found."
 
 
 @pytest.mark.extended
 def test_a_broker_without_share_groups_imports_none_of_their_code() -> None:
     program = """
 import sys
-from tests.support.core.broker.groups_stage import Groups, commit, member
+from tests.support.core.broker.groups_harness import Groups, commit, member
 groups = Groups(2)
 member(groups)
-groups.lead(2).stage[1].hangs_up()
-groups.stage.wait(1000)
+groups.lead(2).harness[1].disconnect()
+groups.harness.wait(1000)
 print([name for name in sys.modules if name.startswith("kcluster.") and "share" in name])
 """
     process = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True)
@@ -284,5 +284,5 @@ def test_share_settings_that_earlier_releases_ignored_keep_a_broker_working() ->
     assert not start.refused
     queue = Queue(settings={name.replace(".", "_"): text for name, text in start.options.items()})
     queue.join()
-    configs = queue.stage[1].core.context.shares.states.topic_definition().configs
+    configs = queue.harness[1].core.context.shares.states.topic_definition().configs
     assert {config.name: config.value for config in configs}["segment.bytes"] == "1048576"

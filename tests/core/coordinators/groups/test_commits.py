@@ -7,7 +7,7 @@ import pytest
 from kcluster.core.coordinators.groups import commits
 from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata
 from kcluster.errors import ApiError, ErrorCode
-from tests.support.core.coordinators.groups.playbook import (
+from tests.support.core.coordinators.groups.harness import (
     PLACE,
     WALL_MS,
     Beat,

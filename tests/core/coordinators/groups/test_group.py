@@ -7,7 +7,7 @@ import pytest
 from kcluster.core.coordinators.groups.group import MAY_FOLLOW, ClassicGroup, ClassicGroupState
 from kcluster.errors import ErrorCode
 from kcluster.wire.consumer_protocol import Subscription, encode_subscription
-from tests.support.core.coordinators.groups.playbook import (
+from tests.support.core.coordinators.groups.harness import (
     Beat,
     Commit,
     Delete,

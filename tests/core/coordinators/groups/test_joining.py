@@ -9,7 +9,7 @@ from kcluster.core.coordinators.groups import table
 from kcluster.core.coordinators.groups.joining import NEW_MEMBER_JOIN_MS
 from kcluster.core.coordinators.groups.settings import GroupSettings
 from kcluster.errors import ErrorCode
-from tests.support.core.coordinators.groups.playbook import (
+from tests.support.core.coordinators.groups.harness import (
     Beat,
     Commit,
     Fail,

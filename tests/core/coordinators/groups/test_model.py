@@ -31,7 +31,7 @@ from kcluster.wire.records.group_records import (
     decode_value,
 )
 from kcluster.wire.records.markers import decode_marker
-from tests.support.core.coordinators.groups.playbook import (
+from tests.support.core.coordinators.groups.harness import (
     DAY_MS,
     Beat,
     Commit,

@@ -18,7 +18,7 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.records.batches import Record
 from kcluster.wire.records.group_records import GroupMetadataKey, OffsetCommitKey, encode_key
 from tests.support.core.coordinators.fake_log import FakeShardLog
-from tests.support.core.coordinators.groups.playbook import (
+from tests.support.core.coordinators.groups.harness import (
     DAY_MS,
     PLACE,
     WALL_MS,

@@ -9,7 +9,7 @@ from kcluster.core.broker.apis import leave_group
 from kcluster.core.coordinators.groups.group import REPEATED_MAX
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.leave_group import MemberIdentity
-from tests.support.core.coordinators.groups.playbook import (
+from tests.support.core.coordinators.groups.harness import (
     Beat,
     Commit,
     Fail,

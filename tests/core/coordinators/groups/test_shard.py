@@ -27,8 +27,8 @@ from kcluster.wire.records.group_records import (
     encode_value,
 )
 from tests.support.core.coordinators.fake_log import FakeShardLog
-from tests.support.core.coordinators.groups.consumer.playbook import ConsumerStory, Heart
-from tests.support.core.coordinators.groups.playbook import (
+from tests.support.core.coordinators.groups.consumer.harness import ConsumerStory, SendHeartbeat
+from tests.support.core.coordinators.groups.harness import (
     PLACE,
     WALL_MS,
     Beat,
@@ -277,7 +277,7 @@ def test_a_closed_shard_has_no_deadlines() -> None:
 
 def test_a_closed_shard_has_no_deadlines_for_members_of_the_consumer_protocol() -> None:
     story = ConsumerStory()
-    story >> Heart("a")
+    story >> SendHeartbeat("a")
     assert story.deadlines.count
     story.shard.close(story.turn)
     assert story.deadlines.count == 0

@@ -8,8 +8,12 @@ import pytest
 from kcluster.basics.limits import LIMITS
 from kcluster.core.coordinators.groups import shard as shards
 from kcluster.errors import ErrorCode
-from tests.support.core.coordinators.groups.consumer.playbook import Beaten, ConsumerStory, Heart
-from tests.support.core.coordinators.groups.playbook import (
+from tests.support.core.coordinators.groups.consumer.harness import (
+    ConsumerStory,
+    HeartbeatReply,
+    SendHeartbeat,
+)
+from tests.support.core.coordinators.groups.harness import (
     DAY_MS,
     PLACE,
     Commit,
@@ -148,14 +152,14 @@ def test_a_producer_need_not_name_a_member() -> None:
     group = stable("a")
     group >> Commit(offset=5, producer=1) << Ok("")
     story = ConsumerStory()
-    story >> Heart("a") << Beaten("a", 1, {"orders": [0, 1, 2, 3]})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 1, {"orders": [0, 1, 2, 3]})
     story >> Commit(offset=5, producer=1) << Ok("")
 
 
 def test_a_member_of_the_consumer_protocol_commits_in_its_epoch() -> None:
     """TXN-13."""
     story = ConsumerStory()
-    story >> Heart("a") << Beaten("a", 1, {"orders": [0, 1, 2, 3]})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 1, {"orders": [0, 1, 2, 3]})
     story >> Commit("a", 5, generation=1, producer=1) << Ok("a")
     for epoch in (0, 2):
         story >> Commit("a", 6, generation=epoch, producer=1) << Refused("a", OLD)

@@ -8,7 +8,7 @@ from kcluster.core.coordinators.transactions.markers import RETRY_MS
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch, State
 from kcluster.core.metadata.records import UncleanElection
 from kcluster.errors import ErrorCode
-from tests.support.core.coordinators.transactions.playbook import (
+from tests.support.core.coordinators.transactions.harness import (
     A0,
     A1,
     B0,

@@ -16,7 +16,7 @@ from kcluster.core.metadata import records as r
 from kcluster.core.traces import ProducerFenced, TransactionTimedOut, Warned
 from kcluster.errors import ApiError, ErrorCode
 from tests.support.core.coordinators.fake_log import FakeShardLog
-from tests.support.core.coordinators.transactions.playbook import (
+from tests.support.core.coordinators.transactions.harness import (
     A0,
     A1,
     B0,

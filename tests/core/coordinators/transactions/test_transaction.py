@@ -13,7 +13,7 @@ from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpo
 from kcluster.core.traces import ProducerFenced
 from kcluster.errors import CorruptLogError, ErrorCode
 from kcluster.wire.records.transaction_records import TransactionLogValue, encode_value
-from tests.support.core.coordinators.transactions.playbook import (
+from tests.support.core.coordinators.transactions.harness import (
     A0,
     A1,
     B0,

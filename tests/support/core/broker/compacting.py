@@ -6,7 +6,7 @@ from kcluster.basics.process_ids import SUPERVISOR
 from kcluster.core.log.compaction.cleaning import run_compactor
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.records.batches import Record, build_batch
-from tests.support.core.broker.stage import Member, Stage, produce
+from tests.support.core.broker.harness import BrokerHarness, Member, produce
 
 BACKOFF_MS = 1000
 
@@ -18,11 +18,11 @@ SETTINGS = {
 }
 
 
-def compacting_stage(brokers: int = 1, **configs: str) -> Stage:
-    stage = Stage(brokers, **SETTINGS)
-    stage.create(list(range(1, brokers + 1)), cleanup_policy="compact", **configs)
-    stage.deliver()
-    return stage
+def compacting_harness(brokers: int = 1, **configs: str) -> BrokerHarness:
+    harness = BrokerHarness(brokers, **SETTINGS)
+    harness.create(list(range(1, brokers + 1)), cleanup_policy="compact", **configs)
+    harness.deliver()
+    return harness
 
 
 def keyed(key: bytes, value: bytes | None) -> bytes:
@@ -30,19 +30,21 @@ def keyed(key: bytes, value: bytes | None) -> bytes:
     return bytes(build_batch([record]))
 
 
-def write(stage: Stage, count: int, keys: int = 2, leader: int = 1) -> None:
+def write(harness: BrokerHarness, count: int, keys: int = 2, leader: int = 1) -> None:
     for n in range(count):
-        stage[leader].asks(produce(data=keyed(b"k%d" % (n % keys), b"%d" % n + bytes(40))), 9)
-        stage.deliver()
-        stage[leader].answers()
+        harness[leader].send_request(
+            produce(data=keyed(b"k%d" % (n % keys), b"%d" % n + bytes(40))), 9
+        )
+        harness.deliver()
+        harness[leader].answers()
 
 
-def requested_compaction(stage: Stage, id: int = 1) -> bus.StartCompaction:
+def requested_compaction(harness: BrokerHarness, id: int = 1) -> bus.StartCompaction:
     """Wait for the next check. Returns the compaction that the broker requests from the
     supervisor."""
-    stage[id].heard(bus.StartCompaction)
-    stage.wait(BACKOFF_MS)
-    start_message, *repeated = stage[id].heard(bus.StartCompaction)
+    harness[id].take_messages(bus.StartCompaction)
+    harness.wait(BACKOFF_MS)
+    start_message, *repeated = harness[id].take_messages(bus.StartCompaction)
     assert isinstance(start_message, bus.StartCompaction)
     assert all(repetition == start_message for repetition in repeated)
     return start_message
@@ -54,4 +56,4 @@ def work(member: Member) -> None:
 
 
 def end(member: Member, job: bus.StartCompaction, status: int = 0) -> None:
-    member.hears(SUPERVISOR, bus.CompactionEnded(job.number, status))
+    member.receive(SUPERVISOR, bus.CompactionEnded(job.number, status))

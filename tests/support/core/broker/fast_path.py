@@ -10,14 +10,14 @@ from typing import Any
 import pytest
 
 from kcluster.wire.bus import monitoring
-from tests.support.core.broker.stage import Member
+from tests.support.core.broker.harness import Member
 
 
 def accounting_of(broker: Member) -> list[Any]:
     """Return all counters of a broker, and what it reports about its clients."""
-    broker.hears(-3, monitoring.DescribeReplicas(1))
-    broker.hears(-3, monitoring.DescribeReaders(2))
-    broker.hears(-3, monitoring.DescribeConnections(3))
+    broker.receive(-3, monitoring.DescribeReplicas(1))
+    broker.receive(-3, monitoring.DescribeReaders(2))
+    broker.receive(-3, monitoring.DescribeConnections(3))
     status, readers, connections = broker.bus_messages[-3:]
     assert isinstance(status, monitoring.Replicas)
     assert status.counters is not None

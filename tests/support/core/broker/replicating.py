@@ -1,4 +1,4 @@
-"""Holds back and combines the messages between the brokers of a `Stage`."""
+"""Holds back and combines the messages between the brokers of a `BrokerHarness`."""
 
 from __future__ import annotations
 
@@ -6,20 +6,22 @@ from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.turn import MessageReceived, Request
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
-from tests.support.core.broker.stage import TOPIC_ID, Stage, produce
+from tests.support.core.broker.harness import TOPIC_ID, BrokerHarness, produce
 
 
-def replicated(replicas: list[int], *, isr: list[int] | None = None, **configs: str) -> Stage:
-    """Return a stage on which broker 1 leads an empty partition, and all streams are open."""
-    stage = Stage(len(replicas))
-    stage.create(replicas, isr=isr, **configs)
-    stage.deliver()
-    return stage
+def replicated(
+    replicas: list[int], *, isr: list[int] | None = None, **configs: str
+) -> BrokerHarness:
+    """Return a harness in which broker 1 leads an empty partition, and all streams are open."""
+    harness = BrokerHarness(len(replicas))
+    harness.create(replicas, isr=isr, **configs)
+    harness.deliver()
+    return harness
 
 
-def add_partition(stage: Stage, replicas: list[int], *, isr: list[int]) -> None:
+def add_partition(harness: BrokerHarness, replicas: list[int], *, isr: list[int]) -> None:
     """Add partition 1, which broker 1 leads, and open its streams."""
-    stage.dictate(
+    harness.commit_metadata(
         PartitionChanged(
             topic_id=TOPIC_ID,
             partition=1,
@@ -30,7 +32,7 @@ def add_partition(stage: Stage, replicas: list[int], *, isr: list[int]) -> None:
             partition_epoch=0,
         )
     )
-    stage.deliver()
+    harness.deliver()
 
 
 def write(value: bytes, *, partition: int = 0) -> Request:
@@ -41,27 +43,27 @@ def write(value: bytes, *, partition: int = 0) -> Request:
     return Request(1, memoryview(frame))
 
 
-def intercept(stage: Stage, kind: type[bus.Message], *, to: int) -> list[MessageReceived]:
+def intercept(harness: BrokerHarness, kind: type[bus.Message], *, to: int) -> list[MessageReceived]:
     """Remove the messages of one kind that are under way to a broker, and return them. With
     `Member.run`, the test can let them arrive late, twice or together with other events."""
     intercepted = []
-    for wire in list(stage.wires):
+    for wire in list(harness.wires):
         source, target, encoded, payload = wire
         envelope = bus.decode(encoded)
         if target == to and isinstance(envelope.message, kind):
-            stage.wires.remove(wire)
+            harness.wires.remove(wire)
             received = MessageReceived(source, envelope.source_epoch, envelope.message, payload)
             intercepted.append(received)
     return intercepted
 
 
-def deliver_until(stage: Stage, kind: type[bus.Message]) -> None:
+def deliver_until(harness: BrokerHarness, kind: type[bus.Message]) -> None:
     """Deliver messages in order until one of this kind is under way."""
-    while not stage.waiting(kind):
-        assert stage.wires, f"no broker has sent {kind.__name__}"
-        stage.deliver_one(0)
+    while not harness.waiting(kind):
+        assert harness.wires, f"no broker has sent {kind.__name__}"
+        harness.deliver_one(0)
 
 
-def stream_of(stage: Stage, follower: int) -> int:
+def stream_of(harness: BrokerHarness, follower: int) -> int:
     """Return the id of the stream that a follower has opened last."""
-    return int(stage[follower].replica.follower.stream)
+    return int(harness[follower].replica.follower.stream)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from kcluster.basics.process_ids import SUPERVISOR
 from kcluster.wire.bus.faults import SetFaults
 from kcluster.wire.bus.request_fault import RequestFault
-from tests.support.core.broker.stage import Member
+from tests.support.core.broker.harness import Member
 
 
 def set_faults(member: Member, *faults: RequestFault) -> None:
-    member.hears(SUPERVISOR, SetFaults(1, dict(enumerate(faults, 1))))
+    member.receive(SUPERVISOR, SetFaults(1, dict(enumerate(faults, 1))))

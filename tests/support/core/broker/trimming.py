@@ -10,7 +10,7 @@ from kcluster.wire.messages.delete_records import (
     DeleteRecordsTopic,
 )
 from kcluster.wire.records.batches import Record, build_batch
-from tests.support.core.broker.stage import Stage, produce
+from tests.support.core.broker.harness import BrokerHarness, produce
 
 
 def trim(offset: int, topic: str = "orders", timeout_ms: int = 30_000) -> DeleteRecordsRequest:
@@ -25,16 +25,16 @@ def trimmed(response: Any) -> tuple[int, int]:
     return part.error_code, part.low_watermark
 
 
-def filled(brokers: int = 1, **configs: str) -> Stage:
+def filled(brokers: int = 1, **configs: str) -> BrokerHarness:
     """Ten batches with one record each, committed on all brokers."""
-    stage = Stage(brokers)
-    stage.create(list(range(1, brokers + 1)), **configs)
-    stage.deliver()
+    harness = BrokerHarness(brokers)
+    harness.create(list(range(1, brokers + 1)), **configs)
+    harness.deliver()
     for number in range(10):
         record = Record(b"%d" % number, key=b"k")
-        stage[1].asks(produce(data=bytes(build_batch([record]))), 9)
-        stage.deliver()
-    stage.wait(50)
+        harness[1].send_request(produce(data=bytes(build_batch([record]))), 9)
+        harness.deliver()
+    harness.wait(50)
     for id in range(1, brokers + 1):
-        stage[id].answers()
-    return stage
+        harness[id].answers()
+    return harness

@@ -9,24 +9,24 @@ from unittest import mock
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import DiskOperation, Replace
 from kcluster.wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
-from tests.support.core.broker.stage import TOPIC_ID, Member, Stage, batch
+from tests.support.core.broker.harness import TOPIC_ID, BrokerHarness, Member, batch
 
 CHECKPOINTED_MS = 61_000
 """After this time, all checkpoints are written."""
 
 
-def wide_stage(brokers: int, partitions: int) -> Stage:
-    """Return a stage on which broker 1 leads all partitions of `orders`. Each has one record, which
-    is committed, synced and checkpointed."""
-    stage = empty_wide_stage(brokers, partitions)
-    write_to_all(stage)
-    stage.wait(CHECKPOINTED_MS)
-    return stage
+def wide_harness(brokers: int, partitions: int) -> BrokerHarness:
+    """Return a harness in which broker 1 leads all partitions of `orders`. Each has one record,
+    which is committed, synced and checkpointed."""
+    harness = empty_wide_harness(brokers, partitions)
+    write_to_all(harness)
+    harness.wait(CHECKPOINTED_MS)
+    return harness
 
 
-def empty_wide_stage(brokers: int, partitions: int) -> Stage:
-    stage = Stage(brokers)
-    ids = list(stage.members)
+def empty_wide_harness(brokers: int, partitions: int) -> BrokerHarness:
+    harness = BrokerHarness(brokers)
+    ids = list(harness.members)
     states = [
         r.PartitionChanged(
             topic_id=TOPIC_ID,
@@ -39,20 +39,20 @@ def empty_wide_stage(brokers: int, partitions: int) -> Stage:
         )
         for index in range(partitions)
     ]
-    stage.dictate(r.TopicCreated("orders", TOPIC_ID), *states)
-    stage.wait(0)
-    stage.deliver()
-    return stage
+    harness.commit_metadata(r.TopicCreated("orders", TOPIC_ID), *states)
+    harness.wait(0)
+    harness.deliver()
+    return harness
 
 
-def write_to_all(stage: Stage) -> None:
+def write_to_all(harness: BrokerHarness) -> None:
     """Write one record to each partition with one request, and take its response."""
-    replicas = stage[1].core.replicas
+    replicas = harness[1].core.replicas
     data = [PartitionProduceData(index=tp.partition, records=batch(b"a")) for tp in replicas]
     topics = [TopicProduceData(name="orders", partition_data=data)]
-    stage[1].asks(ProduceRequest(acks=-1, timeout_ms=1000, topic_data=topics), 9)
-    stage.deliver()
-    stage[1].answer()
+    harness[1].send_request(ProduceRequest(acks=-1, timeout_ms=1000, topic_data=topics), 9)
+    harness.deliver()
+    harness[1].answer()
 
 
 @contextmanager

@@ -6,14 +6,14 @@ from typing import Any
 
 from kcluster.core.metadata.image import TOPIC_RESOURCE
 from kcluster.wire.messages import incremental_alter_configs as iac
-from tests.support.core.controller.playbook import Playbook
+from tests.support.core.controller.harness import ControllerHarness
 from tests.support.core.controller.topic_requests import forward
 
 SET, DELETE, APPEND, SUBTRACT = range(4)
 
 
 def change(
-    playbook: Playbook,
+    controller: ControllerHarness,
     *changes: tuple[str, int, str | None],
     resource: int = TOPIC_RESOURCE,
     name: str = "t",
@@ -25,5 +25,5 @@ def change(
     ]
     entry = iac.AlterConfigsResource(resource_type=resource, resource_name=name, configs=configs)
     request = iac.IncrementalAlterConfigsRequest(resources=[entry], validate_only=validate_only)
-    (response,) = forward(playbook, request, 1).responses
+    (response,) = forward(controller, request, 1).responses
     return response

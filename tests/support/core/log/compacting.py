@@ -14,7 +14,7 @@ from kcluster.core.turn import DiskOperation
 from kcluster.sim.disk import SimDisk
 from kcluster.wire.records.batches import Record, build_batch
 from kcluster.wire.records.compression import Compression
-from tests.support.core.log.bench import WALL_MS, Bench
+from tests.support.core.log.harness import WALL_MS, LogHarness
 
 Content = dict[bytes, bytes | None]
 """{key: last value}, with None for a tombstone"""
@@ -40,14 +40,14 @@ def keyed(*pairs: tuple[bytes, bytes | None], **attributes: int) -> bytearray:
     return build_batch(records, **attributes)  # type: ignore[arg-type]
 
 
-def written(bench: Bench, *data: bytearray) -> None:
+def written(harness: LogHarness, *data: bytearray) -> None:
     """Append each batch to a segment of its own. All of them are sealed and committed."""
     for batch in data:
-        bench.produce(batch)
-        bench.commit()
-        bench.log.roll(bench.turn)
-    bench.commit()
-    bench.log.set_high_watermark(bench.log.log_end_offset)
+        harness.produce(batch)
+        harness.commit()
+        harness.log.roll(harness.turn)
+    harness.commit()
+    harness.log.set_high_watermark(harness.log.log_end_offset)
 
 
 class Killed(BaseException):
@@ -81,42 +81,42 @@ def clean_now(job: CompactionJob, disk: SimDisk) -> CompactionResult:
 
 
 def compact(
-    bench: Bench,
+    harness: LogHarness,
     *,
     map_bytes: int = MAP_BYTES,
     between: Callable[[], None] = lambda: None,
 ) -> CompactionResult | None:
     """Compact the log once. Returns None when there is nothing to do. `between` is called while the
     compactor works, and while the swap waits for its sync."""
-    log = bench.log
-    compaction_plan = plan.plan_compaction(log, bench.turn)
-    bench.commit()
+    log = harness.log
+    compaction_plan = plan.plan_compaction(log, harness.turn)
+    harness.commit()
     if compaction_plan is None:
         return None
-    outcome = clean_now(compaction_plan.make_job(1, bench.turn.wall_ms, map_bytes), bench.disk)
+    outcome = clean_now(compaction_plan.make_job(1, harness.turn.wall_ms, map_bytes), harness.disk)
     between()
     swap = SegmentSwap(log, outcome, compaction_plan.segments)
-    swap.create_swap_files(bench.turn)
-    bench.commit(synced=False)
+    swap.create_swap_files(harness.turn)
+    harness.commit(synced=False)
     between()
-    bench.end_syncs()
+    harness.end_syncs()
     if swap.stage is SwapStage.READY:
-        swap.replace_files(bench.turn)
-        bench.commit(synced=False)
-        swap.replace_segments(bench.turn)
-        bench.commit()
-    assert not bench.failed, bench.failed
+        swap.replace_files(harness.turn)
+        harness.commit(synced=False)
+        swap.replace_segments(harness.turn)
+        harness.commit()
+    assert not harness.failed, harness.failed
     assert not log.failure
     assert log.swap is None
     return outcome if swap.stage is SwapStage.DONE else None
 
 
-def records_in(bench: Bench) -> Iterator[Record]:
-    return bench.log.read_records(bench.log.log_start_offset, bench.log.log_end_offset)
+def records_in(harness: LogHarness) -> Iterator[Record]:
+    return harness.log.read_records(harness.log.log_start_offset, harness.log.log_end_offset)
 
 
-def content(bench: Bench) -> Content:
-    return {record.key or b"": record.value for record in records_in(bench)}
+def content(harness: LogHarness) -> Content:
+    return {record.key or b"": record.value for record in records_in(harness)}
 
 
 def living(content: Content) -> Content:
@@ -127,8 +127,8 @@ def living(content: Content) -> Content:
 class Writer:
     """Appends random records with keys, and remembers them."""
 
-    def __init__(self, bench: Bench, random: Random, keys: int = 8) -> None:
-        self.bench = bench
+    def __init__(self, harness: LogHarness, random: Random, keys: int = 8) -> None:
+        self.harness = harness
         self.random = random
         self.keys = keys
         self.content: Content = {}
@@ -156,7 +156,7 @@ class Writer:
             )
         if producer_id is None:
             producer_id = random.choice([-1, -1, 1, 2, 3])
-        last_batches = self.bench.log.producers.last_batches().get(producer_id)
+        last_batches = self.harness.log.producers.last_batches().get(producer_id)
         if producer_id < 0:
             sequence = -1
         elif last_batches:
@@ -170,7 +170,7 @@ class Writer:
             producer_epoch=0 if producer_id >= 0 else -1,
             base_sequence=sequence,
         )
-        appended = self.bench.produce(data, self.epoch)
+        appended = self.harness.produce(data, self.epoch)
         self.batches.append((appended.base_offset, appended.last_offset, self.epoch, bytes(data)))
         for index, record in enumerate(records):
             record.offset = appended.base_offset + index
@@ -182,8 +182,8 @@ class Writer:
             self.append(tombstones=batch_options.get("tombstones", 0.15))
             if self.random.random() < batch_options.get("elections", 0.05):
                 self.epoch += 1
-                self.bench.log.assign_epoch(
-                    self.bench.turn, self.epoch, self.bench.log.log_end_offset
+                self.harness.log.assign_epoch(
+                    self.harness.turn, self.epoch, self.harness.log.log_end_offset
                 )
-        self.bench.commit()
-        self.bench.log.set_high_watermark(self.bench.log.log_end_offset)
+        self.harness.commit()
+        self.harness.log.set_high_watermark(self.harness.log.log_end_offset)

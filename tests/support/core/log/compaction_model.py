@@ -7,14 +7,14 @@ from kcluster.wire.records.batches import (
     iter_batches,
     read_records,
 )
-from tests.support.core.log.bench import Bench
 from tests.support.core.log.compacting import Writer, content, living
+from tests.support.core.log.harness import LogHarness
 
 
-def check_against(bench: Bench, writer: Writer) -> None:
+def check_against(harness: LogHarness, writer: Writer) -> None:
     """All batches are valid, offsets have no gaps, and each record was written before."""
-    data = bench.content()
-    expected = bench.log.log_start_offset
+    data = harness.content()
+    expected = harness.log.log_start_offset
     epoch = -1
     for position, header in iter_batches(data):
         assert has_valid_crc(data, position, header.size)
@@ -24,5 +24,5 @@ def check_against(bench: Bench, writer: Writer) -> None:
         epoch = header.leader_epoch
         for record in read_records(data, position):
             assert record == writer.records[record.offset]
-    assert expected == bench.log.log_end_offset
-    assert living(content(bench)) == living(writer.content)
+    assert expected == harness.log.log_end_offset
+    assert living(content(harness)) == living(writer.content)

@@ -32,19 +32,19 @@ from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages import list_offsets as lo
 from kcluster.wire.messages import offset_for_leader_epoch as fe
 from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch, iter_batches
-from tests.support.core.broker.markers import marker
-from tests.support.core.broker.stage import (
+from tests.support.core.broker.harness import (
     TP,
+    BrokerHarness,
     Member,
-    Stage,
     fetch,
     fetched,
     produce,
     produced,
     values_of,
 )
+from tests.support.core.broker.markers import marker
 from tests.support.core.broker.trimming import trim
-from tests.support.core.log.bench import WALL_MS
+from tests.support.core.log.harness import WALL_MS
 
 LOG_START = 4
 LOG_END = 16
@@ -76,7 +76,7 @@ def path_of(offset: int, suffix: str) -> str:
 
 def stop(member: Member) -> Files:
     """Shut a broker down, and return its files."""
-    member.hears(SUPERVISOR, bus.Stop(controlled=False))
+    member.receive(SUPERVISOR, bus.Stop(controlled=False))
     files = {path: bytes(file.data) for path, file in member.disk.files.items()}
     assert checkpoints.CLEAN_SHUTDOWN in files
     return files
@@ -91,30 +91,30 @@ class StoppedCluster:
 
 @cache
 def stopped_cluster(log_start: int) -> StoppedCluster:
-    stage = Stage(2, **SETTINGS)
-    stage.create([1, 2])
+    harness = BrokerHarness(2, **SETTINGS)
+    harness.create([1, 2])
     for offset in range(LOG_END):
         if offset and offset % 4 == 0:
-            stage.change(leader=1)
-            for member in stage.members.values():
+            harness.change(leader=1)
+            for member in harness.members.values():
                 member.log.roll(member.turn)
                 member.run()
         if offset % 4 == 3:
-            stage[1].asks(marker(TRANSACTIONAL_PRODUCER, commits=False), 1)
+            harness[1].send_request(marker(TRANSACTIONAL_PRODUCER, commits=False), 1)
         else:
             request = produce(data=batch_at(offset))
             request.transactional_id = "pay" if offset % 4 == 2 else None
-            stage[1].asks(request, 9)
-        stage.deliver()
-        response = stage[1].answer()
-        assert stage[2].log.log_end_offset == offset + 1, response
-    stage[1].asks(trim(log_start), 2)
-    stage.deliver()
-    stage.wait(50)
-    stage.change(leader=-1)
-    files = {id: stop(member) for id, member in stage.members.items()}
+            harness[1].send_request(request, 9)
+        harness.deliver()
+        response = harness[1].answer()
+        assert harness[2].log.log_end_offset == offset + 1, response
+    harness[1].send_request(trim(log_start), 2)
+    harness.deliver()
+    harness.wait(50)
+    harness.change(leader=-1)
+    files = {id: stop(member) for id, member in harness.members.items()}
     checkpointed_up_to(12)(files[2])
-    return StoppedCluster(stage.records, stage.state, files)
+    return StoppedCluster(harness.records, harness.state, files)
 
 
 # --- changes of the files -------------------------------------------------------------------
@@ -221,21 +221,21 @@ class RestartedBroker:
         self, cluster: StoppedCluster, changes: list[Change], restart: RestartKind
     ) -> None:
         self._cluster = cluster
-        self._stage = Stage(0, **SETTINGS)
-        self._stage.dictate(*cluster.metadata)
-        self._stage.state = cluster.partition
+        self._harness = BrokerHarness(0, **SETTINGS)
+        self._harness.commit_metadata(*cluster.metadata)
+        self._harness.state = cluster.partition
         files = dict(cluster.files[2])
         if restart is not RestartKind.CLEAN:
             del files[checkpoints.CLEAN_SHUTDOWN]
         for change in changes:
             change(files)
         self.member = self._start(2, files, restart)
-        self.registration: bus.Register = self.member.heard(bus.Register)[0]
+        self.registration: bus.Register = self.member.take_messages(bus.Register)[0]
 
     def _start(self, id: int, files: Files, restart: RestartKind) -> Member:
         disk = SimDisk()
         disk.replace_all_durably(files)
-        return self._stage.start(id, incarnation=2, disk=disk, restart=restart)
+        return self._harness.start(id, incarnation=2, disk=disk, restart=restart)
 
     @property
     def warnings(self) -> list[str]:
@@ -243,25 +243,25 @@ class RestartedBroker:
 
     def follow(self) -> list[int]:
         """Let broker 1 lead with its intact log. Returns the offsets that it sends to broker 2."""
-        stage = self._stage
+        harness = self._harness
         self._start(1, self._cluster.files[1], RestartKind.CLEAN)
-        stage.change(leader=1, isr=[1])
+        harness.change(leader=1, isr=[1])
         sent: list[int] = []
-        while stage.wires:
-            _, _, envelope, payload = stage.wires[0]
+        while harness.wires:
+            _, _, envelope, payload = harness.wires[0]
             if isinstance(bus.decode(envelope).message, bus.Push):
                 sent += [header.base_offset for _, header in iter_batches(b"".join(payload))]
-            stage.deliver_one(0)
+            harness.deliver_one(0)
         return sent
 
     def lead(self) -> None:
         """Elect broker 2, as the only replica that is left."""
-        if 1 in self._stage.members:
-            self._stage.kill(1)
-        self._stage.change(leader=2, isr=[2])
+        if 1 in self._harness.members:
+            self._harness.kill(1)
+        self._harness.change(leader=2, isr=[2])
 
     def _ask(self, request: Any, version: int) -> Any:
-        self.member.asks(request, version)
+        self.member.send_request(request, version)
         return self.member.answer()
 
     def fetch(self, offset: int) -> Any:

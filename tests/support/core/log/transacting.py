@@ -11,7 +11,7 @@ from kcluster.wire.records.batches import (
     read_records,
 )
 from kcluster.wire.records.markers import Marker, build_marker, read_marker
-from tests.support.core.log.bench import WALL_MS, Bench
+from tests.support.core.log.harness import WALL_MS, LogHarness
 
 
 def transactional(
@@ -28,7 +28,7 @@ def transactional(
 
 
 def end(
-    bench: Bench,
+    harness: LogHarness,
     producer_id: int,
     *,
     is_commit: bool = True,
@@ -40,7 +40,7 @@ def end(
 ) -> LogAppendInfo:
     """Append the marker that ends a transaction."""
     marker = build_marker(Marker(is_commit, coordinator_epoch), producer_id, epoch, timestamp)
-    return bench.log.append_marker(bench.turn, marker, leader_epoch, version)
+    return harness.log.append_marker(harness.turn, marker, leader_epoch, version)
 
 
 def read_committed(log: PartitionLog, offset: int, max_bytes: int = 1 << 20) -> list[Record]:

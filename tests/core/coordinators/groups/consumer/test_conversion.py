@@ -9,13 +9,13 @@ import pytest
 from kcluster.basics.partitions import TopicPartition
 from kcluster.errors import ErrorCode
 from kcluster.wire.consumer_protocol import Subscription, encode_assignment, encode_subscription
-from tests.support.core.coordinators.groups.consumer.playbook import (
-    Beaten,
+from tests.support.core.coordinators.groups.consumer.harness import (
     ConsumerStory,
-    Heart,
+    HeartbeatReply,
+    SendHeartbeat,
     Topics,
 )
-from tests.support.core.coordinators.groups.playbook import (
+from tests.support.core.coordinators.groups.harness import (
     Beat,
     Commit,
     Fail,
@@ -56,12 +56,12 @@ def upgraded() -> ConsumerStory:
     """c, of the classic protocol, has partitions 0 and 1. a, of the consumer protocol, has 2 and
     3."""
     story = classic()
-    story >> Heart("a") << Beaten("a", 2, {})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2, {})
     story >> Beat("c") << Refused("c", ErrorCode.REBALANCE_IN_PROGRESS)
     # c is an eager member: it has given up all partitions before it joins.
     story >> Join("c") << Joined("c", 2)
     story >> Sync("c") << Synced("c", encoded_assignment(0, 1))
-    story >> Heart("a") << Beaten("a", 2, {"orders": [2, 3]})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2, {"orders": [2, 3]})
     story.check_owners()
     assert story.state == "Stable"
     return story
@@ -73,35 +73,35 @@ def test_a_member_of_the_consumer_protocol_upgrades_a_classic_group() -> None:
     story >> Commit("c", 5, generation=2) << Ok("c")
     story >> FailOver()
     story >> Beat("c") << Ok("c")
-    story >> Heart("a") << Beaten("a", 2)
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2)
     assert story.offset() == 5
 
 
 def test_a_classic_member_keeps_its_partitions_until_it_joins_again() -> None:
     story = classic()
-    story >> Heart("a") << Beaten("a", 2, {})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2, {})
     for _ in range(3):
-        story >> Heart("a") << Beaten("a", 2)
+        story >> SendHeartbeat("a") << HeartbeatReply("a", 2)
     story.check_owners()
     # A cooperative member joins with its partitions, and learns which of them it may keep.
     story >> Join("c", metadata=owning(0, 1, 2, 3)) << Joined("c", 1)
-    story >> Heart("a") << Beaten("a", 2)
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2)
     story >> Sync("c") << Synced("c", encoded_assignment(0, 1))
     story >> Beat("c") << Refused("c", ErrorCode.REBALANCE_IN_PROGRESS)
     story >> Join("c", metadata=owning(0, 1)) << Joined("c", 2)
-    story >> Heart("a") << Beaten("a", 2, {"orders": [2, 3]})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2, {"orders": [2, 3]})
 
 
 def test_a_group_in_the_middle_of_a_rebalance_is_upgraded() -> None:
     story = classic()
     story >> Join("d")
     story.end()
-    story >> Heart("a")
-    story.any(Refused("d", ErrorCode.REBALANCE_IN_PROGRESS), Beaten("a", 2, {}))
-    story >> Heart("a") << Beaten("a", 2)
+    story >> SendHeartbeat("a")
+    story.any(Refused("d", ErrorCode.REBALANCE_IN_PROGRESS), HeartbeatReply("a", 2, {}))
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2)
     story >> Join("d") << Joined("d", 3)
     story >> Join("c") << Joined("c", 3)
-    story >> Heart("a")
+    story >> SendHeartbeat("a")
     story.forget()
     for name in "cd":
         story >> Sync(name)
@@ -112,14 +112,14 @@ def test_a_group_in_the_middle_of_a_rebalance_is_upgraded() -> None:
 def test_a_member_that_said_what_it_owns_keeps_it_in_the_middle_of_a_rebalance() -> None:
     story = classic()
     story >> Join("c", metadata=owning(0, 1, 2, 3)) << Joined("c", 2, leads="c")
-    story >> Heart("a") << Beaten("a", 3, {})
-    story >> Heart("a") << Beaten("a", 3)
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 3, {})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 3)
     story >> Sync("c") << Refused("c", ErrorCode.REBALANCE_IN_PROGRESS)
 
 
 def test_a_group_becomes_classic_when_the_last_consumer_protocol_member_leaves() -> None:
     story = upgraded()
-    story >> Heart("a", epoch=-1) << Beaten("a", -1)
+    story >> SendHeartbeat("a", epoch=-1) << HeartbeatReply("a", -1)
     assert story.state == "PreparingRebalance"
     story >> Commit("c", 5, generation=2) << Ok("c")
     story >> Join("c") << Joined("c", 3, leads="c")
@@ -145,29 +145,29 @@ def test_a_silent_member_downgrades_the_group_too() -> None:
 
 def test_the_migration_policy_can_forbid_each_conversion() -> None:
     story = classic(migration_policy="downgrade")
-    story >> Heart("a") << Refused("a", ErrorCode.GROUP_ID_NOT_FOUND)
+    story >> SendHeartbeat("a") << Refused("a", ErrorCode.GROUP_ID_NOT_FOUND)
     story >> Beat("c") << Ok("c")
     story = classic(migration_policy="upgrade")
-    story >> Heart("a") << Beaten("a", 2, {})
-    story >> Heart("a", epoch=-1) << Beaten("a", -1)
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2, {})
+    story >> SendHeartbeat("a", epoch=-1) << HeartbeatReply("a", -1)
     assert story.consumer_group.members.keys() == {story.ids["c"]}
 
 
 def test_a_conversion_that_cannot_be_appended_changes_nothing() -> None:
     story = classic()
     story >> Fail()
-    story >> Heart("a") << Refused("a", ErrorCode.COORDINATOR_NOT_AVAILABLE)
+    story >> SendHeartbeat("a") << Refused("a", ErrorCode.COORDINATOR_NOT_AVAILABLE)
     story >> Beat("c") << Ok("c")
-    story >> Heart("a") << Beaten("a", 2, {})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2, {})
     story >> Fail()
-    story >> Heart("a", epoch=-1) << Refused("a", ErrorCode.COORDINATOR_NOT_AVAILABLE)
-    story >> Heart("a") << Beaten("a", 2)
+    story >> SendHeartbeat("a", epoch=-1) << Refused("a", ErrorCode.COORDINATOR_NOT_AVAILABLE)
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2)
 
 
 def test_other_protocol_types_are_not_upgraded() -> None:
     story = ConsumerStory()
     story >> Join("c", type="connect") << Joined("c", 1, leads="c")
-    story >> Heart("a") << Refused("a", ErrorCode.GROUP_ID_NOT_FOUND)
+    story >> SendHeartbeat("a") << Refused("a", ErrorCode.GROUP_ID_NOT_FOUND)
 
 
 def test_assignors_that_keep_data_of_their_own_are_not_upgraded() -> None:
@@ -176,7 +176,7 @@ def test_assignors_that_keep_data_of_their_own_are_not_upgraded() -> None:
     assignment = encoded_assignment(0)[:-4] + b"\x00\x00\x00\x01x"
     story >> Join("c") << Joined("c", 1, leads="c")
     story >> Sync("c", {"c": assignment}) << Synced("c", assignment)
-    story >> Heart("a") << Refused("a", ErrorCode.GROUP_ID_NOT_FOUND)
+    story >> SendHeartbeat("a") << Refused("a", ErrorCode.GROUP_ID_NOT_FOUND)
     story >> Beat("c") << Ok("c")
 
 
@@ -185,8 +185,8 @@ def test_groups_without_members_change_their_kind_and_keep_their_offsets() -> No
     story >> Commit("", 5) << Ok("")
     story >> Join("c") << Joined("c", 1, leads="c")
     story >> Leave("c") << Ok("c")
-    story >> Heart("a") << Beaten("a", 3, {"orders": [0, 1, 2, 3]})
-    story >> Heart("a", epoch=-1) << Beaten("a", -1)
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 3, {"orders": [0, 1, 2, 3]})
+    story >> SendHeartbeat("a", epoch=-1) << HeartbeatReply("a", -1)
     story.ids.pop("c")
     # Epochs continue from generations, and the reverse.
     story >> Join("c") << Joined("c", 5, leads="c")
@@ -201,18 +201,18 @@ def test_groups_without_members_change_their_kind_and_keep_their_offsets() -> No
 
 def test_a_classic_member_joins_a_consumer_group() -> None:
     story = ConsumerStory()
-    story >> Heart("a") << Beaten("a", 1, {"orders": [0, 1, 2, 3]})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 1, {"orders": [0, 1, 2, 3]})
     story >> Join("c", version=5) << Refused("c", ErrorCode.MEMBER_ID_REQUIRED)
     story >> Join("c", version=5) << Joined("c", 2)
     story >> Sync("c") << Synced("c", encoded_assignment())
-    story >> Heart("a") << Beaten("a", 1, {"orders": [0, 1]})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 1, {"orders": [0, 1]})
     story >> Beat("c") << Ok("c")
-    story >> Heart("a") << Beaten("a", 2)
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2)
     story >> Beat("c") << Refused("c", ErrorCode.REBALANCE_IN_PROGRESS)
     story >> Join("c") << Joined("c", 2)
     story >> Sync("c") << Synced("c", encoded_assignment(2, 3))
     story >> Leave("c") << Ok("c")
-    story >> Heart("a") << Beaten("a", 3, {"orders": [0, 1, 2, 3]})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 3, {"orders": [0, 1, 2, 3]})
 
 
 def test_requests_of_the_other_protocol_are_refused() -> None:
@@ -228,7 +228,7 @@ def test_requests_of_the_other_protocol_are_refused() -> None:
 
 def test_a_classic_member_that_does_not_sync_is_removed() -> None:
     story = ConsumerStory()
-    story >> Heart("a") << Beaten("a", 1, {"orders": [0, 1, 2, 3]})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 1, {"orders": [0, 1, 2, 3]})
     story >> Join("c", rebalance_ms=5_000) << Joined("c", 2)
     for _ in range(3):
         story >> Wait(2_000)
@@ -239,11 +239,11 @@ def test_a_classic_member_that_does_not_sync_is_removed() -> None:
 
 def test_a_removed_classic_member_does_not_get_its_partitions_back() -> None:
     story = classic()
-    story >> Heart("a") << Beaten("a", 2, {})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2, {})
     story >> Beat("c") << Refused("c", ErrorCode.REBALANCE_IN_PROGRESS)
     for _ in range(8):  # c stands still
         story >> Wait(9_000)
-        story >> Heart("a")
+        story >> SendHeartbeat("a")
         story.forget()
     assert story.owned["a"] == {"orders": [0, 1, 2, 3]}
     story >> Join("c", metadata=owning(0, 1, 2, 3)) << Refused("c", ErrorCode.UNKNOWN_MEMBER_ID)
@@ -252,12 +252,12 @@ def test_a_removed_classic_member_does_not_get_its_partitions_back() -> None:
 
 def test_a_classic_member_that_does_not_join_again_is_removed() -> None:
     story = classic()
-    story >> Heart("a") << Beaten("a", 2, {})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2, {})
     for _ in range(8):
         story >> Beat("c") << Refused("c", ErrorCode.REBALANCE_IN_PROGRESS)
-        story >> Heart("a")
+        story >> SendHeartbeat("a")
         story.forget() >> Wait(8_000)
-    story >> Heart("a")
+    story >> SendHeartbeat("a")
     assert story.owned["a"] == {"orders": [0, 1, 2, 3]}
 
 
@@ -269,10 +269,10 @@ def test_a_static_member_goes_from_one_protocol_to_the_other() -> None:
         >> Sync("c", {"c": encoded_assignment(0, 1, 2, 3)})
         << Synced("c", encoded_assignment(0, 1, 2, 3))
     )
-    story >> Heart("a", instance="i") << Beaten("a", 1, {"orders": [0, 1, 2, 3]})
+    story >> SendHeartbeat("a", instance="i") << HeartbeatReply("a", 1, {"orders": [0, 1, 2, 3]})
     assert list(story.consumer_group.members) == ["a"]
-    story >> Heart("b") << Beaten("b", 2, {})
-    story >> Heart("a") << Beaten("a", 1, {"orders": [0, 1]})
+    story >> SendHeartbeat("b") << HeartbeatReply("b", 2, {})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 1, {"orders": [0, 1]})
     story.check_owners()
 
 
@@ -292,21 +292,21 @@ def uneven_static_members() -> ConsumerStory:
 @pytest.mark.parametrize("pattern", [None, ""], ids=["Java", "librdkafka"])
 def test_a_static_member_changes_its_protocol_without_a_rebalance(pattern: str | None) -> None:
     story = uneven_static_members()
-    restart = Heart("a", instance="j", topics=["orders"], pattern=pattern)
-    story >> restart << Beaten("a", 2, {"orders": [3]})
+    restart = SendHeartbeat("a", instance="j", topics=["orders"], pattern=pattern)
+    story >> restart << HeartbeatReply("a", 2, {"orders": [3]})
     story >> Beat("c") << Ok("c")
     story >> FailOver()
-    story >> Heart("a") << Beaten("a", 2)
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2)
     story >> Beat("c") << Ok("c")
     story >> Topics({"orders": 6})
-    story >> Heart("a") << Beaten("a", 3, {"orders": [3, 4, 5]})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 3, {"orders": [3, 4, 5]})
 
 
 def test_a_static_member_with_an_empty_pattern_becomes_classic_without_a_rebalance() -> None:
     story = uneven_static_members()
-    story >> Heart("a", instance="j", topics=["orders"], pattern="")
+    story >> SendHeartbeat("a", instance="j", topics=["orders"], pattern="")
     story.forget()
-    story >> Heart("a", epoch=-2) << Beaten("a", -2)
+    story >> SendHeartbeat("a", epoch=-2) << HeartbeatReply("a", -2)
     story >> Join("e", instance="j", version=5) << Joined("e", 2)
     story >> Sync("e") << Synced("e", encoded_assignment(3))
     story >> Beat("c") << Ok("c")
@@ -315,7 +315,7 @@ def test_a_static_member_with_an_empty_pattern_becomes_classic_without_a_rebalan
 def test_an_upgrade_assigns_partitions_that_the_classic_group_has_not_noticed() -> None:
     story = uneven_static_members()
     story >> Topics({"orders": 6})
-    story >> Heart("a", instance="j") << Beaten("a", 3, {"orders": [3, 4, 5]})
+    story >> SendHeartbeat("a", instance="j") << HeartbeatReply("a", 3, {"orders": [3, 4, 5]})
 
 
 def test_an_upgrade_does_not_leave_partitions_with_their_former_owner() -> None:
@@ -326,20 +326,20 @@ def test_an_upgrade_does_not_leave_partitions_with_their_former_owner() -> None:
     story.forget()
     story >> Sync("c", {"c": encoded_assignment(), "d": encoded_assignment(0, 1, 2, 3)})
     story.forget()
-    story >> Heart("a", instance="j") << Beaten("a", 3, {})
+    story >> SendHeartbeat("a", instance="j") << HeartbeatReply("a", 3, {})
 
 
 def test_an_upgrade_completes_the_rebalance_of_the_classic_group() -> None:
     story = uneven_static_members()
     story >> Join("c", instance="i", version=5, topics=["orders", "clicks"])
-    story >> Heart("a", instance="j")
+    story >> SendHeartbeat("a", instance="j")
     assert story.consumer_group.epoch == 3
 
 
 def test_the_last_static_member_of_the_consumer_protocol_comes_back_as_a_classic_one() -> None:
     story = ConsumerStory()
-    story >> Heart("a", instance="i") << Beaten("a", 1, {"orders": [0, 1, 2, 3]})
-    story >> Heart("a", epoch=-2) << Beaten("a", -2)
+    story >> SendHeartbeat("a", instance="i") << HeartbeatReply("a", 1, {"orders": [0, 1, 2, 3]})
+    story >> SendHeartbeat("a", epoch=-2) << HeartbeatReply("a", -2)
     story >> Join("c", instance="i", version=5) << Joined("c", 1)
     assert story.state == "Stable"
     story >> Sync("c") << Synced("c", encoded_assignment(0, 1, 2, 3))

@@ -20,13 +20,13 @@ from kcluster.core.coordinators.shard import ShardPhase
 from kcluster.wire.consumer_protocol import Subscription, decode_assignment, encode_subscription
 from kcluster.wire.records.batches import Record
 from tests.support.core.coordinators.fake_log import FakeShardLog
-from tests.support.core.coordinators.groups.consumer.playbook import (
-    Beaten,
+from tests.support.core.coordinators.groups.consumer.harness import (
     ConsumerStory,
-    Heart,
+    HeartbeatReply,
+    SendHeartbeat,
     Topics,
 )
-from tests.support.core.coordinators.groups.playbook import (
+from tests.support.core.coordinators.groups.harness import (
     Beat,
     Fail,
     FailOver,
@@ -80,7 +80,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
         return responses[0] if responses else None
 
     def heard(self, name: str, answer: Any, *, is_slow: bool) -> None:
-        if isinstance(answer, Beaten):
+        if isinstance(answer, HeartbeatReply):
             if answer.owned is not None:
                 assigned = {(topic, i) for topic, parts in answer.owned.items() for i in parts}
                 kept_partitions = self.kept.setdefault(name, set())
@@ -110,7 +110,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
         joins = not self.story.epochs.get(name)
         if joins:
             self.kept.pop(name, None)
-        event = Heart(name, topics, pattern, owned={} if joins else self.owned(name))
+        event = SendHeartbeat(name, topics, pattern, owned={} if joins else self.owned(name))
         self.heard(name, self.say(event), is_slow=is_slow)
 
     @rule(name=st.sampled_from(NAMES))
@@ -124,7 +124,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
     @rule(name=st.sampled_from(NAMES), is_static=st.booleans())
     def leave(self, name: str, is_static: bool) -> None:
         if self.story.epochs.get(name):
-            self.say(Heart(name, epoch=-1))
+            self.say(SendHeartbeat(name, epoch=-1))
             self.kept.pop(name, None)
             self.story.epochs.pop(name, None)
 
@@ -222,7 +222,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
                 joins = not self.story.epochs.get(name)
                 owned = {} if joins else self.owned(name)
                 topics = ["orders"] if joins else None
-                event = Heart(name, topics, "" if joins else None, owned=owned)
+                event = SendHeartbeat(name, topics, "" if joins else None, owned=owned)
                 self.heard(name, self.say(event), is_slow=False)
             self.say(Wait(20_000))
         group = self.story.shard.find_consumer_group("g")

@@ -11,13 +11,13 @@ from kcluster.core.coordinators.groups.consumer.patterns import (
     matching_topics,
 )
 from kcluster.errors import ApiError, ErrorCode
-from tests.support.core.coordinators.groups.consumer.playbook import (
-    Beaten,
+from tests.support.core.coordinators.groups.consumer.harness import (
     ConsumerStory,
-    Heart,
+    HeartbeatReply,
+    SendHeartbeat,
     Topics,
 )
-from tests.support.core.coordinators.groups.playbook import FailOver, Refused
+from tests.support.core.coordinators.groups.harness import FailOver, Refused
 
 
 def test_the_whole_name_matches() -> None:
@@ -46,36 +46,36 @@ def test_a_pattern_takes_time_that_is_linear() -> None:
 
 def test_a_member_gets_what_its_pattern_matches_now_and_later() -> None:
     story = ConsumerStory({"orders": 1, "clicks": 1})
-    story >> Heart("a", pattern="ord.*") << Beaten("a", 1, {"orders": [0]})
+    story >> SendHeartbeat("a", pattern="ord.*") << HeartbeatReply("a", 1, {"orders": [0]})
     story >> Topics({"orders": 1, "clicks": 1, "ordinary": 2})
-    story >> Heart("a") << Beaten("a", 2, {"orders": [0], "ordinary": [0, 1]})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2, {"orders": [0], "ordinary": [0, 1]})
     story >> Topics({"orders": 1, "clicks": 1, "ordinary": 2, "other": 1})
-    story >> Heart("a") << Beaten("a", 2)
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2)
 
 
 def test_a_member_may_subscribe_by_names_and_by_a_pattern() -> None:
     story = ConsumerStory({"orders": 1, "clicks": 1})
-    story >> Heart("a", topics=["clicks"], pattern="o.*")
-    story << Beaten("a", 1, {"clicks": [0], "orders": [0]})
-    story >> Heart("a", pattern="") << Beaten("a", 1, {"clicks": [0]})
+    story >> SendHeartbeat("a", topics=["clicks"], pattern="o.*")
+    story << HeartbeatReply("a", 1, {"clicks": [0], "orders": [0]})
+    story >> SendHeartbeat("a", pattern="") << HeartbeatReply("a", 1, {"clicks": [0]})
 
 
 def test_a_pattern_that_nobody_subscribes_to_is_forgotten() -> None:
     story = ConsumerStory({"orders": 1, "clicks": 1})
-    story >> Heart("a", pattern="o.*")
-    story.forget() >> Heart("b", pattern="c.*")
+    story >> SendHeartbeat("a", pattern="o.*")
+    story.forget() >> SendHeartbeat("b", pattern="c.*")
     story.forget()
     assert set(story.consumer_group.stored_state.patterns) == {"o.*", "c.*"}
-    story >> Heart("b", epoch=-1)
+    story >> SendHeartbeat("b", epoch=-1)
     story.forget() >> FailOver()
     assert set(story.consumer_group.stored_state.patterns) == {"o.*"}
 
 
 def test_a_wrong_pattern_changes_nothing() -> None:
     story = ConsumerStory()
-    story >> Heart("a") << Beaten("a", 1, {"orders": [0, 1, 2, 3]})
-    story >> Heart("a", pattern="(") << Refused("a", ErrorCode.INVALID_REGULAR_EXPRESSION)
-    story >> Heart("a") << Beaten("a", 1)
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 1, {"orders": [0, 1, 2, 3]})
+    story >> SendHeartbeat("a", pattern="(") << Refused("a", ErrorCode.INVALID_REGULAR_EXPRESSION)
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 1)
 
 
 def test_a_matcher_follows_changes_of_patterns_topics_and_acls() -> None:

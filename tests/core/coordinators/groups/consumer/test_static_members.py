@@ -3,68 +3,80 @@
 from __future__ import annotations
 
 from kcluster.errors import ErrorCode
-from tests.support.core.coordinators.groups.consumer.playbook import Beaten, ConsumerStory, Heart
-from tests.support.core.coordinators.groups.playbook import FailOver, Refused, Wait
+from tests.support.core.coordinators.groups.consumer.harness import (
+    ConsumerStory,
+    HeartbeatReply,
+    SendHeartbeat,
+)
+from tests.support.core.coordinators.groups.harness import FailOver, Refused, Wait
 
 
 def static_and_dynamic() -> ConsumerStory:
     """s (static) has 0 and 1, a has 2 and 3; both in epoch 2."""
     story = ConsumerStory()
-    story >> Heart("s", instance="i") << Beaten("s", 1, {"orders": [0, 1, 2, 3]})
-    story >> Heart("a") << Beaten("a", 2, {})
-    story >> Heart("s") << Beaten("s", 1, {"orders": [0, 1]})
-    story >> Heart("s") << Beaten("s", 2)
-    story >> Heart("a") << Beaten("a", 2, {"orders": [2, 3]})
+    story >> SendHeartbeat("s", instance="i") << HeartbeatReply("s", 1, {"orders": [0, 1, 2, 3]})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2, {})
+    story >> SendHeartbeat("s") << HeartbeatReply("s", 1, {"orders": [0, 1]})
+    story >> SendHeartbeat("s") << HeartbeatReply("s", 2)
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2, {"orders": [2, 3]})
     return story
 
 
 def test_a_static_member_that_comes_back_has_its_partitions_without_a_rebalance() -> None:
     story = static_and_dynamic()
-    story >> Heart("s", epoch=-2) << Beaten("s", -2)
-    story >> Heart("a") << Beaten("a", 2)
-    story >> Heart("t", instance="i") << Beaten("t", 2, {"orders": [0, 1]})
-    story >> Heart("a") << Beaten("a", 2)
+    story >> SendHeartbeat("s", epoch=-2) << HeartbeatReply("s", -2)
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2)
+    story >> SendHeartbeat("t", instance="i") << HeartbeatReply("t", 2, {"orders": [0, 1]})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2)
     assert list(story.consumer_group.members) == ["a", "t"]
     story.check_owners()
     story >> FailOver()
-    story >> Heart("t") << Beaten("t", 2)
+    story >> SendHeartbeat("t") << HeartbeatReply("t", 2)
 
 
 def test_an_instance_id_in_use_is_refused() -> None:
     story = static_and_dynamic()
-    story >> Heart("t", instance="i") << Refused("t", ErrorCode.UNRELEASED_INSTANCE_ID)
-    story >> Heart("s") << Beaten("s", 2)
+    story >> SendHeartbeat("t", instance="i") << Refused("t", ErrorCode.UNRELEASED_INSTANCE_ID)
+    story >> SendHeartbeat("s") << HeartbeatReply("s", 2)
 
 
 def test_the_former_member_id_is_fenced() -> None:
     story = static_and_dynamic()
-    story >> Heart("s", epoch=-2) << Beaten("s", -2)
-    story >> Heart("t", instance="i") << Beaten("t", 2, {"orders": [0, 1]})
-    story >> Heart("s", epoch=2, instance="i") << Refused("s", ErrorCode.FENCED_INSTANCE_ID)
-    story >> Heart("s", epoch=-1, instance="i") << Refused("s", ErrorCode.FENCED_INSTANCE_ID)
-    story >> Heart("u", epoch=2, instance="j") << Refused("u", ErrorCode.UNKNOWN_MEMBER_ID)
+    story >> SendHeartbeat("s", epoch=-2) << HeartbeatReply("s", -2)
+    story >> SendHeartbeat("t", instance="i") << HeartbeatReply("t", 2, {"orders": [0, 1]})
+    story >> SendHeartbeat("s", epoch=2, instance="i") << Refused("s", ErrorCode.FENCED_INSTANCE_ID)
+    (
+        story
+        >> SendHeartbeat("s", epoch=-1, instance="i")
+        << Refused("s", ErrorCode.FENCED_INSTANCE_ID)
+    )
+    story >> SendHeartbeat("u", epoch=2, instance="j") << Refused("u", ErrorCode.UNKNOWN_MEMBER_ID)
 
 
 def test_an_absent_static_member_is_removed_when_its_session_expires() -> None:
     story = static_and_dynamic()
-    story >> Heart("s", epoch=-2) << Beaten("s", -2)
+    story >> SendHeartbeat("s", epoch=-2) << HeartbeatReply("s", -2)
     story >> Wait(30_000)
-    story >> Heart("a") << Beaten("a", 2)
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 2)
     story >> Wait(20_000)
-    story >> Heart("a") << Beaten("a", 3, {"orders": [0, 1, 2, 3]})
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 3, {"orders": [0, 1, 2, 3]})
 
 
 def test_a_static_member_that_leaves_for_good_frees_its_partitions() -> None:
     story = static_and_dynamic()
-    story >> Heart("s", epoch=-1) << Beaten("s", -1)
-    story >> Heart("a") << Beaten("a", 3, {"orders": [0, 1, 2, 3]})
+    story >> SendHeartbeat("s", epoch=-1) << HeartbeatReply("s", -1)
+    story >> SendHeartbeat("a") << HeartbeatReply("a", 3, {"orders": [0, 1, 2, 3]})
 
 
 def test_a_static_member_may_return_with_another_subscription() -> None:
     story = ConsumerStory({"orders": 2, "clicks": 1})
-    story >> Heart("s", instance="i") << Beaten("s", 1, {"orders": [0, 1]})
-    story >> Heart("s", epoch=-2) << Beaten("s", -2)
-    story >> Heart("t", instance="i", topics=["clicks"]) << Beaten("t", 2, {"clicks": [0]})
+    story >> SendHeartbeat("s", instance="i") << HeartbeatReply("s", 1, {"orders": [0, 1]})
+    story >> SendHeartbeat("s", epoch=-2) << HeartbeatReply("s", -2)
+    (
+        story
+        >> SendHeartbeat("t", instance="i", topics=["clicks"])
+        << HeartbeatReply("t", 2, {"clicks": [0]})
+    )
     story.check_owners()
 
 
@@ -74,17 +86,17 @@ def test_static_members_that_return_with_another_assignor_get_its_assignment() -
 
     def settle(*names: str) -> None:
         for name in names * 3:
-            story >> Heart(name)
+            story >> SendHeartbeat(name)
             story.heard.clear()
         assert story.state == "Stable"
 
     def restart_with_range(old: str, new: str, instance: str) -> None:
-        story >> Heart(old, epoch=-2) << Beaten(old, -2)
-        story >> Heart(new, topics, instance=instance, assignor="range")
+        story >> SendHeartbeat(old, epoch=-2) << HeartbeatReply(old, -2)
+        story >> SendHeartbeat(new, topics, instance=instance, assignor="range")
         story.heard.clear()
 
     for name, instance in (("a", "i"), ("b", "j")):
-        story >> Heart(name, topics, instance=instance, assignor="uniform")
+        story >> SendHeartbeat(name, topics, instance=instance, assignor="uniform")
         story.heard.clear()
     settle("a", "b")
     assert story.owned["a"] == {"left": [0, 1, 2]}
@@ -102,13 +114,17 @@ def test_static_members_that_return_with_another_assignor_get_its_assignment() -
 
 def test_naming_the_default_assignor_does_not_rebalance() -> None:
     story = static_and_dynamic()
-    story >> Heart("s", epoch=-2) << Beaten("s", -2)
-    story >> Heart("t", instance="i", assignor="uniform") << Beaten("t", 2, {"orders": [0, 1]})
+    story >> SendHeartbeat("s", epoch=-2) << HeartbeatReply("s", -2)
+    (
+        story
+        >> SendHeartbeat("t", instance="i", assignor="uniform")
+        << HeartbeatReply("t", 2, {"orders": [0, 1]})
+    )
 
 
 def test_a_static_member_returns_to_a_full_group() -> None:
     story = ConsumerStory({"orders": 1}, consumer_max_size=1)
-    story >> Heart("s", instance="i") << Beaten("s", 1, {"orders": [0]})
-    story >> Heart("s", epoch=-2) << Beaten("s", -2)
-    story >> Heart("u", instance="j") << Refused("u", ErrorCode.GROUP_MAX_SIZE_REACHED)
-    story >> Heart("t", instance="i") << Beaten("t", 1, {"orders": [0]})
+    story >> SendHeartbeat("s", instance="i") << HeartbeatReply("s", 1, {"orders": [0]})
+    story >> SendHeartbeat("s", epoch=-2) << HeartbeatReply("s", -2)
+    story >> SendHeartbeat("u", instance="j") << Refused("u", ErrorCode.GROUP_MAX_SIZE_REACHED)
+    story >> SendHeartbeat("t", instance="i") << HeartbeatReply("t", 1, {"orders": [0]})

@@ -20,8 +20,8 @@ from kcluster.wire.messages.streams_group_heartbeat import (
     TaskOffset,
     Topology,
 )
-from tests.support.core.coordinators.groups.consumer.playbook import Heart, Topics
-from tests.support.core.coordinators.groups.playbook import (
+from tests.support.core.coordinators.groups.consumer.harness import SendHeartbeat, Topics
+from tests.support.core.coordinators.groups.harness import (
     Commit,
     Delete,
     Fail,
@@ -365,7 +365,7 @@ def test_a_group_changes_between_classic_and_streams_only_while_it_is_empty() ->
     (story >> Leave("c")).forget().settle("a") >> FailOver()
     story >> Join("d") << Refused("d", ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     story >> Thread("a", epoch=-1) << Given("a", -1)
-    story >> Heart("e") << Refused("e", ErrorCode.GROUP_ID_NOT_FOUND)
+    story >> SendHeartbeat("e") << Refused("e", ErrorCode.GROUP_ID_NOT_FOUND)
     (story >> Join("d")).forget() >> FailOver()
     assert (story.group.TYPE, story.offset()) == ("classic", 5)
     other = Topology(0, [Subtopology("1", ["orders"])])
@@ -375,5 +375,5 @@ def test_a_group_changes_between_classic_and_streams_only_while_it_is_empty() ->
 
 def test_a_consumer_group_does_not_become_a_streams_group() -> None:
     story = StreamsStory()
-    (story >> Heart("c")).forget() >> Wait(45_000)
+    (story >> SendHeartbeat("c")).forget() >> Wait(45_000)
     story >> Thread("a") << Refused("a", ErrorCode.GROUP_ID_NOT_FOUND)

@@ -23,8 +23,8 @@ from kcluster.wire.messages.streams_group_heartbeat import (
     TopicInfo,
     Topology,
 )
-from tests.support.core.coordinators.groups.consumer.playbook import ConsumerStory
-from tests.support.core.coordinators.groups.playbook import Refused
+from tests.support.core.coordinators.groups.consumer.harness import ConsumerStory
+from tests.support.core.coordinators.groups.harness import Refused
 
 TOPOLOGY = Topology(0, [Subtopology("0", ["orders"], state_changelog_topics=[TopicInfo("g-log")])])
 

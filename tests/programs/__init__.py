@@ -1,0 +1,1 @@
+"""The programs that are not tests: measurements, mutation testing, generators and runners."""
