@@ -94,15 +94,7 @@ def handle_join(
             for kind in (DeadlineKind.JOIN, DeadlineKind.REBALANCE):
                 deadlines.stop(shard, group, member.id, kind)
             transitions.renew_session(shard, group, member, later_turn)
-            wait_ms = member.rebalance_timeout_ms
-            deadlines.start(
-                table=shard,
-                group=group,
-                member_id=member.id,
-                kind=DeadlineKind.SYNC,
-                wait_ms=wait_ms,
-                turn=later_turn,
-            )
+            deadlines.start(shard, group, member, DeadlineKind.SYNC, later_turn)
 
         update.then.append(start_session_and_sync_timers)
 
@@ -227,16 +219,8 @@ def _awaits_release(group: ConsumerGroup, member: ConsumerMember) -> bool:
 def _start_join_deadline(
     shard: GroupShard, group: ConsumerGroup, member: ConsumerMember, turn: Turn
 ) -> None:
-    wait_ms = member.rebalance_timeout_ms
     if (member.id, DeadlineKind.JOIN) not in group.clocks:
-        deadlines.start(
-            table=shard,
-            group=group,
-            member_id=member.id,
-            kind=DeadlineKind.JOIN,
-            wait_ms=wait_ms,
-            turn=turn,
-        )
+        deadlines.start(shard, group, member, DeadlineKind.JOIN, turn)
 
 
 def handle_leave(

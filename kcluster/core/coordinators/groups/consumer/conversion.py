@@ -221,20 +221,11 @@ def _finish_upgrade(
 ) -> None:
     rebalance.unload_group(table, classic, turn, ErrorCode.REBALANCE_IN_PROGRESS)
     for member in group.classic_members:
-        assert member.classic is not None
         classic_member = classic.members.get(member.id)
         group.heard_ms[member.id] = (
             classic_member.heard_ms if classic_member is not None else turn.now_ms
         )
-        session_ms = member.classic.session_timeout_ms
-        deadlines.start(
-            table=table,
-            group=group,
-            member_id=member.id,
-            kind=DeadlineKind.SESSION,
-            wait_ms=session_ms,
-            turn=turn,
-        )
+        deadlines.start(table, group, member, DeadlineKind.SESSION, turn)
     if classic.members:
         turn.trace(traces.GroupConverted(group.id, group.TYPE, len(group.members)))
 

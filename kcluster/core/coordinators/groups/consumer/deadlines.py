@@ -15,6 +15,7 @@ from kcluster.core.coordinators.groups.consumer.group import (
 )
 
 if TYPE_CHECKING:
+    from kcluster.core.coordinators.groups.consumer.member import ConsumerMember
     from kcluster.core.coordinators.groups.table import GroupTable
     from kcluster.core.turn import Turn
 
@@ -22,18 +23,31 @@ if TYPE_CHECKING:
 def start(
     table: GroupTable,
     group: ConsumerGroup,
-    member_id: str,
+    member: ConsumerMember,
     kind: DeadlineKind,
-    wait_ms: int,
     turn: Turn,
     *,
-    epoch: int = ANY_EPOCH,
+    wait_ms: int | None = None,
 ) -> None:
-    """Start a member's deadline of this kind, or restart it. The member is removed if it
-    expires."""
-    stop(table, group, member_id, kind)
-    deadline = group.clocks[member_id, kind] = MemberDeadline(table, group, member_id, kind, epoch)
+    """Start a member's deadline of this kind, or restart it. The member is removed if it expires.
+    Without `wait_ms`, it lasts as long as the member's timeout for this kind."""
+    if wait_ms is None:
+        wait_ms = _timeout_ms(table, group, member, kind)
+    # A member that has left its epoch has revoked its partitions.
+    epoch = member.epoch if kind is DeadlineKind.REBALANCE else ANY_EPOCH
+    stop(table, group, member.id, kind)
+    deadline = group.clocks[member.id, kind] = MemberDeadline(table, group, member.id, kind, epoch)
     table.deadlines.add(turn, max(wait_ms, 0), deadline)
+
+
+def _timeout_ms(
+    table: GroupTable, group: ConsumerGroup, member: ConsumerMember, kind: DeadlineKind
+) -> int:
+    if kind is not DeadlineKind.SESSION:
+        return member.rebalance_timeout_ms
+    if member.classic is not None:
+        return member.classic.session_timeout_ms
+    return group.session_timeout_ms(table.settings)
 
 
 def stop(table: GroupTable, group: ConsumerGroup, member_id: str, kind: DeadlineKind) -> None:

@@ -297,17 +297,7 @@ def renew_session(
 ) -> None:
     """Restart the member's session timeout, because it has sent a request."""
     group.heard_ms[member.id] = turn.now_ms
-    session_ms = group.session_timeout_ms(table.settings)
-    if member.classic is not None:
-        session_ms = member.classic.session_timeout_ms
-    deadlines.start(
-        table=table,
-        group=group,
-        member_id=member.id,
-        kind=DeadlineKind.SESSION,
-        wait_ms=session_ms,
-        turn=turn,
-    )
+    deadlines.start(table, group, member, DeadlineKind.SESSION, turn)
 
 
 def _update_revocation_deadline(
@@ -317,20 +307,10 @@ def _update_revocation_deadline(
     deadlines."""
     if member.classic is not None:
         return
-    kind = DeadlineKind.REBALANCE
-    wait_ms = member.rebalance_timeout_ms
     if member.state is MemberState.UNREVOKED_PARTITIONS:
-        deadlines.start(
-            table=table,
-            group=group,
-            member_id=member.id,
-            kind=kind,
-            wait_ms=wait_ms,
-            turn=turn,
-            epoch=member.epoch,
-        )
+        deadlines.start(table, group, member, DeadlineKind.REBALANCE, turn)
     else:
-        deadlines.stop(table, group, member.id, kind)
+        deadlines.stop(table, group, member.id, DeadlineKind.REBALANCE)
 
 
 def restart_deadlines(table: GroupTable, group: ConsumerGroup, turn: Turn) -> None:
@@ -355,15 +335,7 @@ def fence_late_member(table: GroupTable, deadline: MemberDeadline, turn: Turn) -
     try:
         fence_members(table, group, [member], turn, kind)
     except ApiError:
-        deadlines.start(
-            table=table,
-            group=group,
-            member_id=member.id,
-            kind=kind,
-            wait_ms=FENCE_AGAIN_MS,
-            turn=turn,
-            epoch=deadline.epoch,
-        )
+        deadlines.start(table, group, member, kind, turn, wait_ms=FENCE_AGAIN_MS)
 
 
 # --- leaving ------------------------------------------------------------------------------
