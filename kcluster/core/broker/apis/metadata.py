@@ -25,7 +25,7 @@ from kcluster.basics.partitions import NO_LEADER, ZERO_TOPIC_ID, TopicId
 from kcluster.core.broker import permitted_operations
 from kcluster.core.broker.advertised_addresses import broker_for_admin_requests, build_endpoints
 from kcluster.core.broker.liveness_probes import ELECTION_MS
-from kcluster.core.broker.topic_creation import create_topics
+from kcluster.core.broker.topic_creation import OnCreated, create_topics
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS, topic_name_problem
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.create_topics import CreatableTopic, CreatableTopicResult
@@ -58,16 +58,7 @@ def handle(
         return _error_response(request, ErrorCode.INVALID_REQUEST)
     missing = _topics_to_create(broker, version, request)
     if missing and broker.state.settings.like_kafka:
-        topics = _creation_entries(missing)
-        client_id = call.header.client_id
-        create_topics(
-            forwards=broker.forwards,
-            turn=turn,
-            topics=topics,
-            timeout_ms=CREATION_MS,
-            on_result=lambda *_: None,
-            client_id=client_id,
-        )
+        _request_creation(broker, call, missing, turn, on_result=lambda *_: None)
     elif missing:
         _auto_create_topics(broker, call, request, missing, turn)
         return None
@@ -282,8 +273,18 @@ def _topics_to_create(broker: BrokerContext, version: int, request: MetadataRequ
     ]
 
 
-def _creation_entries(names: list[str]) -> list[CreatableTopic]:
-    return [CreatableTopic(name=name, num_partitions=-1, replication_factor=-1) for name in names]
+def _request_creation(
+    broker: BrokerContext, call: Call, names: list[str], turn: Turn, on_result: OnCreated
+) -> None:
+    topics = [CreatableTopic(name=name, num_partitions=-1, replication_factor=-1) for name in names]
+    create_topics(
+        forwards=broker.forwards,
+        turn=turn,
+        topics=topics,
+        timeout_ms=CREATION_MS,
+        on_result=on_result,
+        client_id=call.header.client_id,
+    )
 
 
 def _auto_create_topics(
@@ -307,16 +308,7 @@ def _auto_create_topics(
             ),
         )
 
-    topics = _creation_entries(names)
-    client_id = call.header.client_id
-    create_topics(
-        forwards=broker.forwards,
-        turn=turn,
-        topics=topics,
-        timeout_ms=CREATION_MS,
-        on_result=on_topics_created,
-        client_id=client_id,
-    )
+    _request_creation(broker, call, names, turn, on_result=on_topics_created)
 
 
 _SOON: Final = frozenset(
