@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from kcluster.config.settings import Settings
 from kcluster.config.startup_settings import parse_settings
 from kcluster.config.topics import TOPIC_SETTINGS
+from kcluster.config.values import nonempty_items
 
 POLICY: Final = "cleanup.policy"
 
@@ -44,16 +45,12 @@ def could_delete_more_records(name: str, old: str, new: str) -> bool:
 
     A config that both topics and brokers have goes by its name for topics."""
     if name == POLICY:
-        return not _policies(new) <= _policies(old)
+        return not set(nonempty_items(new)) <= set(nonempty_items(old))
     if name == CLEANER:
         return old.lower() == "false" and new.lower() == "true"
     if name in (*TOPIC_LIMITS, OFFSETS_RETENTION):
         return int(new) >= 0 and not 0 <= int(old) <= int(new)
     return False
-
-
-def _policies(value: str) -> set[str]:
-    return {policy.strip() for policy in value.split(",")} - {""}
 
 
 def deleting_changes(before: Mapping[str, str], after: Mapping[str, str]) -> list[DeletingChange]:

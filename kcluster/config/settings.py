@@ -12,12 +12,12 @@ from kcluster.config.groups import min_max_setting_names
 from kcluster.config.like_kafka import definitions_of
 from kcluster.config.releases import CAPS_MIN_ISR, LIKE_KAFKA, Release, is_before, parse_release
 from kcluster.config.topics import TIMESTAMP_DIFFERENCE, TOPIC_SETTINGS
-from kcluster.config.values import LONG_MAX
+from kcluster.config.values import LONG_MAX, nonempty_items
 
 
 def throttled_replicas(text: str) -> frozenset[str]:
     """Return the items (PARTITION:BROKER, or *) of a `*.replication.throttled.replicas` setting."""
-    return frozenset(item.strip() for item in text.split(",") if item.strip())
+    return frozenset(nonempty_items(text))
 
 
 class Settings:

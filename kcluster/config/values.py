@@ -73,6 +73,11 @@ def split_list(text: str) -> list[str]:
     return _SEPARATOR.split(text) if text else []
 
 
+def nonempty_items(text: str) -> list[str]:
+    """Split a list at its commas, and leave out the items that are blank."""
+    return [item.strip() for item in text.split(",") if item.strip()]
+
+
 def _format_java_double(number: float) -> str:
     """Format a number like Java's `Double.toString`: 0.5, 1.0, 1.0E-5."""
     if math.isnan(number):

@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from kcluster.basics.addresses import LOOPBACK_HOSTS
+from kcluster.config.values import nonempty_items
 from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.listener_options import parse_listen
 
@@ -102,7 +103,7 @@ def client_listeners(variables: Variables) -> list[Listener]:
         listeners = [
             Listener(bound.get(name, address._replace(host="")), address)
             for name, address in (advertised or bound).items()
-            if name not in _split(controllers.value.upper())
+            if name not in nonempty_items(controllers.value.upper())
         ]
     if not listeners:
         source = variables.get("advertised.listeners") or variables["listeners"]
@@ -171,7 +172,7 @@ def _parse_addresses(variable: Variable | None) -> dict[str, Address]:
     addresses: dict[str, Address] = {}
     if variable is None:
         return addresses
-    for text in _split(variable.value):
+    for text in nonempty_items(variable.value):
         match = LISTENER.fullmatch(text)
         if not match or match["name"].upper() in addresses:
             raise InvalidInput(
@@ -186,7 +187,7 @@ def _parse_addresses(variable: Variable | None) -> dict[str, Address]:
 def _refuse_secure_protocols(addresses: Mapping[str, Address], mapping: Variable | None) -> None:
     protocols = {name: Variable(address.variable, name) for name, address in addresses.items()}
     if mapping is not None:
-        for text in _split("".join(mapping.value.upper().split())):
+        for text in nonempty_items("".join(mapping.value.upper().split())):
             name, _, protocol = text.partition(":")
             if protocol not in ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"):
                 what = f"{mapping.name} has {text!r}, which is not a name with a security protocol"
@@ -196,10 +197,6 @@ def _refuse_secure_protocols(addresses: Mapping[str, Address], mapping: Variable
     for name, variable in protocols.items():
         if SECURE.search(variable.value):
             raise security_error(f"the listener {name} in {variable.name}")
-
-
-def _split(text: str) -> list[str]:
-    return [item.strip() for item in text.split(",") if item.strip()]
 
 
 def port_conflict(listeners: Sequence[Listener], brokers: int) -> str:

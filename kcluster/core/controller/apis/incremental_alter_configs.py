@@ -7,6 +7,7 @@ setting of a resource twice, the whole resource is refused.
 from __future__ import annotations
 
 from kcluster.config import ConfigKey, ConfigType
+from kcluster.config.values import nonempty_items
 from kcluster.core.controller.configs import (
     alter_resources,
     check_config,
@@ -61,8 +62,8 @@ def _new_value(
     if definition is None or definition.kind is not ConfigType.LIST:
         why = f"Can't {_VERBS[operation]} to key {config.name} because its type is not LIST."
         raise ApiError(ErrorCode.INVALID_CONFIG, why)
-    items = _split_items(_current_value(context, resource, name, definition))
-    change = _split_items(value)
+    items = nonempty_items(_current_value(context, resource, name, definition))
+    change = nonempty_items(value)
     if operation == _APPEND:
         items += [item for item in change if item not in items]
     else:
@@ -79,7 +80,3 @@ def _current_value(context: DecisionContext, resource: int, name: str, setting: 
         return overrides[setting.name]
     broker_key = setting.synonym if resource == GROUP_RESOURCE else None
     return context.settings.get_str(broker_key or setting.name)
-
-
-def _split_items(text: str) -> list[str]:
-    return [item.strip() for item in text.split(",") if item.strip()]
