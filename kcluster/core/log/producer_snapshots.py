@@ -92,9 +92,6 @@ class ProducerSnapshots:
         while self.newest_offset > end_offset:
             self.delete(turn, self.newest_offset)
 
-    def delete_below(self, turn: Turn, offset: int) -> None:
-        turn.disk.extend(Delete(path) for path in self.forget_below(offset))
-
     def forget_below(self, offset: int) -> list[str]:
         """Forget the snapshots below `offset`. Returns their files, which the caller deletes."""
         dropped = [old for old in self.offsets if old < offset]

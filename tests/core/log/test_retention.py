@@ -303,7 +303,8 @@ def test_a_later_committed_snapshot_replaces_the_reading_of_deleted_segments() -
     for n in range(3):
         harness.produce(batch(size=100, producer_id=7, producer_epoch=0, base_sequence=n))
         harness.commit()
-    harness.log.snapshots.delete_below(harness.turn, 2)
+    for offset in [old for old in harness.log.snapshots.offsets if old < 2]:
+        harness.log.snapshots.delete(harness.turn, offset)
     harness.log.set_high_watermark(2)
     harness.commit()
     with mock.patch.object(Segment, "headers", side_effect=AssertionError):
