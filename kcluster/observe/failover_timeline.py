@@ -331,12 +331,6 @@ class Timeline:
                 return f"{stage}: not in the ISR of {_summarize_partitions(out)}"
         return stage
 
-    def ms_until(self, stage: str) -> float | None:
-        """Time from the first signal until all victims had reached `stage`. None before that."""
-        if not self.is_reached(stage):
-            return None
-        return max((step.ms for step in self.steps() if step.event == stage), default=None)
-
     def steps(self) -> list[FailoverStep]:
         """The steps that have happened, sorted by time."""
         begin = min(victim.signalled for victim in self.victims.values())

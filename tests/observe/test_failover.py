@@ -17,7 +17,7 @@ from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.events import ClusterEvent
-from tests.support.observe.failovers import EPOCHS, fencing, image, returning
+from tests.support.observe.failovers import EPOCHS, fencing, image, ms_until, returning
 from tests.support.observe.fake_journal import FakeJournal
 
 
@@ -83,7 +83,7 @@ def test_the_image_is_read_once_when_no_events_are_missing(
 ) -> None:
     images = Images(image())
     timeline = follow(monkeypatch, [[event] for event in journal.events], images)
-    assert (timeline.stage, timeline.ms_until("recovered"), images.looks) == ("recovered", 1120, 1)
+    assert (timeline.stage, ms_until(timeline, "recovered"), images.looks) == ("recovered", 1120, 1)
 
 
 def test_the_image_is_read_again_when_events_are_missing(
@@ -123,7 +123,7 @@ def test_events_suffice_when_no_image_can_be_read(monkeypatch: pytest.MonkeyPatc
     journal.killed(1_000, 1)
     journal.coordinator(1_006, t.BrokerFenced(1, "died"))
     timeline = follow(monkeypatch, [journal.events], Images(None), until="elected")
-    assert timeline.ms_until("elected") == 6
+    assert ms_until(timeline, "elected") == 6
 
 
 def test_a_kill_that_waits_for_nothing_reads_no_events(

@@ -9,7 +9,7 @@ from kcluster.core.metadata import records as r
 from kcluster.observe.failover_timeline import Timeline
 from kcluster.wire.bus.control import ProcessEvent
 from kcluster.wire.bus.servers import ProcessState
-from tests.support.observe.failovers import EPOCHS, begun, fencing, image, returning
+from tests.support.observe.failovers import EPOCHS, begun, fencing, image, ms_until, returning
 from tests.support.observe.fake_journal import FakeJournal
 
 
@@ -56,7 +56,7 @@ def test_a_killed_broker_passes_each_stage_until_it_has_recovered() -> None:
           1,120.0 ms  broker 1         recovered
         """,  # noqa: E501
     )
-    assert [timeline.ms_until(stage) for stage in ("detected", "elected", "recovered")] == [
+    assert [ms_until(timeline, stage) for stage in ("detected", "elected", "recovered")] == [
         5,
         7,
         1120,
@@ -135,7 +135,7 @@ def test_a_broker_killed_with_the_coordinator_keeps_its_place_in_the_isr() -> No
     )
     timeline.add_events(journal.events)
     assert timeline.is_reached("recovered")
-    assert timeline.ms_until("recovered") == 1103
+    assert ms_until(timeline, "recovered") == 1103
 
 
 def test_a_controlled_shutdown_moves_leaders_before_the_process_ends() -> None:
@@ -213,7 +213,7 @@ def test_changes_between_the_image_and_the_kill_are_taken_into_account() -> None
     [victim] = timeline.victims.values()
     assert [str(tp) for tp in victim.led] == ["orders-1"]
     assert [str(tp) for tp in victim.out] == ["orders-0"]
-    assert timeline.ms_until("elected") == 6
+    assert ms_until(timeline, "elected") == 6
 
 
 def test_a_topic_that_is_deleted_is_not_waited_for() -> None:
@@ -228,7 +228,7 @@ def test_a_broker_that_was_fenced_before_counts_as_detected_when_it_ends() -> No
     before = image(leaders=(2,), isr=(2, 3))
     before.replay(r.BrokerFenced(1, EPOCHS[1]))
     timeline = begun([1], before, FakeJournal())
-    assert timeline.ms_until("elected") == 3
+    assert ms_until(timeline, "elected") == 3
     assert not timeline.is_reached("recovered")
 
 
@@ -254,7 +254,7 @@ def test_steps_whose_events_were_missed_are_found_in_the_image() -> None:
     assert timeline.is_reached("recovered")
     late = {step.event for step in timeline.steps() if step.is_late}
     assert late == {"elected", "registered", "recovered"}
-    assert timeline.ms_until("recovered") == 500
+    assert ms_until(timeline, "recovered") == 500
     assert "its event was missed" in format_step(timeline.steps()[-1])
 
 

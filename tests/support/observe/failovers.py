@@ -100,3 +100,10 @@ def returning(journal: FakeJournal, at: float, id: int = 1) -> None:
         journal.coordinator(
             at + 10 + 5 * partition, t.IsrExpanded("orders", partition, [2, 3], [1, 2, 3])
         )
+
+
+def ms_until(timeline: Timeline, stage: str) -> float | None:
+    """Time from the first signal until all victims had reached `stage`. None before that."""
+    if not timeline.is_reached(stage):
+        return None
+    return max((step.ms for step in timeline.steps() if step.event == stage), default=None)
