@@ -46,9 +46,7 @@ from kcluster.core.purgatory import Deadlines
 from kcluster.core.replication.follower import IncomingStreams
 from kcluster.core.replication.push_sessions import OutgoingStreams
 from kcluster.core.replication.replica import Replica
-from kcluster.core.turn import (
-    Turn,
-)
+from kcluster.core.turn import Turn
 from kcluster.wire.bus import servers as bus
 
 
