@@ -9,9 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-import msgspec
-
-from kcluster.core.turn import Timer, Turn
+from kcluster.core.turn import Turn
 
 
 class Portions:
@@ -21,7 +19,7 @@ class Portions:
         self._size = size
         self._resume = resume
         self._pause_end_ms: int | None = None
-        """None while no `PortionDue` timer is running."""
+        """None while no timer is running."""
         self._work = 0
         self._turn_number = -1
         """The turn that has done `_work`."""
@@ -45,14 +43,8 @@ class Portions:
         that have arrived into the next turn."""
         if self._pause_end_ms is None:
             self._pause_end_ms = turn.now_ms + pause_ms
-            turn.set_timer(pause_ms, PortionDue(self))
+            turn.call_later(pause_ms, self._end_pause)
 
-    def end_pause(self, turn: Turn) -> None:
+    def _end_pause(self, turn: Turn) -> None:
         self._pause_end_ms = None
         self._resume(turn)
-
-
-class PortionDue(Timer, msgspec.Struct):
-    """The timer for the end of the pause after a portion."""
-
-    portions: Portions

@@ -141,6 +141,12 @@ class Timer:
     __slots__ = ()
 
 
+class CallDue(Timer, msgspec.Struct):
+    """The timer of `Turn.call_later`."""
+
+    call: Callable[[Turn], None]
+
+
 Event = (
     Request
     | ConnectionClosed
@@ -356,6 +362,10 @@ class Turn:
     def set_timer(self, delay_ms: int, timer: Timer) -> None:
         """Schedule `timer`, which is delivered as an event `delay_ms` from now."""
         self.timers.append((self.now_ms + delay_ms, timer))
+
+    def call_later(self, delay_ms: int, call: Callable[[Turn], None]) -> None:
+        """Call a function in a later turn of a broker. The call cannot be cancelled."""
+        self.set_timer(delay_ms, CallDue(call))
 
     def set_aligned_timer(self, interval_ms: int, timer: Timer) -> None:
         """Schedule `timer` for the next multiple of `interval_ms`. Periodic tasks that do this wake

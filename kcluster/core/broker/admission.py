@@ -21,8 +21,6 @@ from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
 from kcluster.core.access_events import AccessFailureReporter
@@ -37,7 +35,6 @@ from kcluster.core.turn import (
     MessageHandlers,
     MessageReceived,
     Request,
-    Timer,
     Turn,
 )
 from kcluster.wire.bus import servers as bus
@@ -62,10 +59,6 @@ PAUSE_FACTOR: Final = 200
 multiplied by this factor."""
 
 
-class LargeRequestDue(Timer, msgspec.Struct):
-    """The timer that fires when the next large request may be served."""
-
-
 class RequestAdmission:
     def __init__(self, broker: BrokerContext, stopwatch: Stopwatch, random: Random) -> None:
         self._broker = broker
@@ -82,7 +75,7 @@ class RequestAdmission:
         self._free_at_ms = 0
         """The time at which the next large request may be served."""
         self._is_armed = False
-        """A `LargeRequestDue` timer is running."""
+        """The timer for the next large request is running."""
         self._numbers: dict[int, int] = {}
         """The highest number of a request from each other broker, by broker id."""
 
@@ -94,7 +87,6 @@ class RequestAdmission:
             Request: lambda event, turn: self.serve_or_hold(
                 connections.get_or_create(event.connection, event.origin), event.frame, turn
             ),
-            LargeRequestDue: self.on_large_request_due,
             ConnectionClosed: self._on_connection_closed,
             ConnectionRefused: lambda event, turn: connections.log_close(
                 event.address, event.cause, turn
@@ -179,7 +171,7 @@ class RequestAdmission:
 
         return serve_postponed
 
-    def on_large_request_due(self, event: LargeRequestDue, turn: Turn) -> None:
+    def _serve_large_request(self, turn: Turn) -> None:
         self._is_armed = False
         if not self._large or not self._broker.state.may_serve:
             return
@@ -250,7 +242,7 @@ class RequestAdmission:
     def _schedule_large_request(self, turn: Turn) -> None:
         if self._large and not self._is_armed:
             self._is_armed = True
-            turn.set_timer(max(self._free_at_ms - turn.now_ms, 0), LargeRequestDue())
+            turn.call_later(max(self._free_at_ms - turn.now_ms, 0), self._serve_large_request)
 
     def _can_hold_request(self, size: int) -> bool:
         waiting = itertools.chain(self._early, self._large, self._postponed)

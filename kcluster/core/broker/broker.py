@@ -24,20 +24,18 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.config import LONG_MAX, Settings
 from kcluster.core import traces
 from kcluster.core.broker.confirmation_wait import ConfirmationWait
-from kcluster.core.broker.coordinator_topic import ShardLoadDue, load_shard
 from kcluster.core.broker.log_portions import LogPortions
 from kcluster.core.broker.quotas.quotas import Stopwatch
 from kcluster.core.broker.state import BrokerState
-from kcluster.core.broker.transactional_requests import TransactionalRetryDue
-from kcluster.core.broker.wiring import build_parts
+from kcluster.core.broker.wiring import BrokerParts
 from kcluster.core.coordinators.groups.sessions import SessionExpiryDue
 from kcluster.core.log.checkpoints import CLEAN_SHUTDOWN
 from kcluster.core.log.partition_log import RestartKind
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.core.portions import PortionDue
 from kcluster.core.purgatory import DeadlinesDue
 from kcluster.core.replication.replica import Replica
 from kcluster.core.turn import (
+    CallDue,
     Delete,
     DiskOperation,
     Event,
@@ -93,7 +91,7 @@ class BrokerCore:
             rack=rack,
             follows_silent_end=follows_silent_end,
         )
-        parts = build_parts(self.state, identity, random, stopwatch)
+        parts = BrokerParts(self.state, identity, random, stopwatch)
         self.parts = parts
         self.context = parts.context
         self.confirmation_wait = ConfirmationWait(parts.channel)
@@ -105,12 +103,8 @@ class BrokerCore:
             SyncCompleted: self._on_log_synced,
             DeadlinesDue: self.context.deadlines.expire_due,
             SessionExpiryDue: self.context.groups.check_sessions,
-            ShardLoadDue: partial(load_shard, self.context.pending_work),
-            TransactionalRetryDue: lambda event, turn: event.request.serve(turn),
-            PortionDue: lambda event, turn: event.portions.end_pause(turn),
+            CallDue: lambda event, turn: event.call(turn),
             **parts.admission.events,
-            **parts.outgoing.events,
-            **parts.incoming.events,
             **parts.channel.events,
             **parts.membership.events,
             **parts.status.events,

@@ -1,6 +1,6 @@
 """Loads and drops a coordinator's state when the leaders of its internal topic change.
 
-    a replica's role changes --> open or close its shard --> ShardLoadDue: read a part of its log
+    a replica's role changes --> open or close its shard --> read a part of its log in each turn
     requests for an id       --> `run_on_shard` --> its shard, which writes to `ReplicaShardLog`
 
 The broker coordinates the group ids or transactional ids of those partitions that it leads. Each of
@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
 import msgspec
@@ -19,7 +20,7 @@ from kcluster.basics.partitions import OFFSETS_TOPIC, TopicPartition
 from kcluster.core.broker.topic_creation import create_topics
 from kcluster.core.coordinators.id_partitioning import partition_of
 from kcluster.core.coordinators.shard import OnAppended, Shard, ShardLog, ShardPhase
-from kcluster.core.turn import Timer, Turn
+from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.wire.messages.create_topics import (
     CreatableTopic,
@@ -41,13 +42,6 @@ LOAD_BYTES: Final = 256 << 10
 
 CREATED_MS: Final = 2000
 """How long a response waits until a new topic of a coordinator has leaders."""
-
-
-class ShardLoadDue(Timer, msgspec.Struct):
-    """Read the next part of a shard's log. A part is a whole portion, so nothing counts work."""
-
-    shard: Shard
-    replica: Replica
 
 
 class _CommitCallback(msgspec.Struct, eq=False):
@@ -133,14 +127,6 @@ class ReplicaShardLog:
         return log.read_bytes(offset, LOAD_BYTES, log.written_end)
 
 
-def load_shard(pending_work: PendingWork, event: ShardLoadDue, turn: Turn) -> None:
-    try:
-        if event.shard.load_next_part(turn):
-            turn.set_timer(0, event)
-    except CorruptLogError as error:
-        pending_work.fail_corrupt_log(event.replica, error)
-
-
 class CoordinatorTopic(ABC, Generic[S]):
     """The topic in which a coordinator keeps its state. It may not exist yet."""
 
@@ -217,7 +203,15 @@ class CoordinatorTopic(ABC, Generic[S]):
             shard = self._new_shard(ReplicaShardLog(self._pending_work, replica))
             self.shards[partition] = shard
             # Load in another turn, because appends of this turn may not be on disk yet.
-            turn.set_timer(0, ShardLoadDue(shard, replica))
+            turn.call_later(0, partial(self._load_next_part, shard, replica))
+
+    def _load_next_part(self, shard: S, replica: Replica, turn: Turn) -> None:
+        """A part is a whole portion of work, so this needs no `Portions` to count it."""
+        try:
+            if shard.load_next_part(turn):
+                turn.call_later(0, partial(self._load_next_part, shard, replica))
+        except CorruptLogError as error:
+            self._pending_work.fail_corrupt_log(replica, error)
 
     def partition_count(self) -> int:
         """The number of partitions of the topic; 0 while it does not exist."""

@@ -21,10 +21,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
 from kcluster.core.purgatory import Deadlines, Waiter
-from kcluster.core.turn import Timer, Turn
+from kcluster.core.turn import Turn
 from kcluster.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -39,13 +37,6 @@ Respond = Callable[["Turn", ErrorCode, "ProducerIdAndEpoch | None"], None]
 ShardHandler = Callable[["Turn", "TransactionShard", "TransactionalRequest"], None]
 """(turn, shard, request): tries to carry out the request, and calls `request.respond_or_retry`
 with the result. It may raise ApiError instead."""
-
-
-class TransactionalRetryDue(Timer, msgspec.Struct):
-    """The timer that retries a waiting request, because its transactional id is no longer busy, or
-    because the earlier requests for that id are done."""
-
-    request: TransactionalRequest
 
 
 class TransactionalRequest(Waiter):
@@ -92,9 +83,7 @@ class TransactionalRequest(Waiter):
             self._finish(turn, error, producer)
             return
         self._requests.deadlines.add(turn, left_ms, self)
-        shard.when_idle(
-            self._id, lambda later_turn: later_turn.set_timer(0, TransactionalRetryDue(self))
-        )
+        shard.when_idle(self._id, lambda later_turn: later_turn.call_later(0, self.serve))
 
     def expire(self, turn: Turn) -> None:
         self._finish(turn, ErrorCode.CONCURRENT_TRANSACTIONS, None)
@@ -108,7 +97,7 @@ class TransactionalRequest(Waiter):
             del self._requests.by_id[self._id]
         elif is_first:
             # Retry in a separate turn, because many requests may wait for the same id.
-            turn.set_timer(0, TransactionalRetryDue(queue[0]))
+            turn.call_later(0, queue[0].serve)
         self._respond(turn, error, producer)
 
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from random import Random
 
-import msgspec
-
 from kcluster.config import RACK_AWARE_SELECTOR
 from kcluster.core import traces
 from kcluster.core.broker.admission import RequestAdmission
@@ -50,108 +48,87 @@ from kcluster.core.turn import Turn
 from kcluster.wire.bus import servers as bus
 
 
-class BrokerParts(msgspec.Struct, frozen=True, kw_only=True):
-    context: BrokerContext
-    """The parts that the handlers of APIs use."""
-    checkpoints: Checkpoints
-    replica_set: LocalReplicas
-    outgoing: OutgoingStreams
-    incoming: IncomingStreams
-    channel: ControllerChannel
-    roles: ReplicaRoles
-    admission: RequestAdmission
-    status: StatusReporter
-    periodic_tasks: PeriodicTasks
-    shutdown: Shutdown
-    membership: Membership
+class BrokerParts:
+    """The parts of a broker. Those that the handlers of APIs use are in `context`."""
 
-
-def build_parts(
-    state: BrokerState, identity: bus.Register, random: Random, stopwatch: Stopwatch
-) -> BrokerParts:
-    settings = state.settings
-    checkpoints = Checkpoints(state.files)
-    replica_set = LocalReplicas(state, random, checkpoints)
-    third_of_session_ms = max(settings.int("broker.session.timeout.ms") // 3, 1)
-    heartbeat_ms = min(settings.int("broker.heartbeat.interval.ms"), third_of_session_ms)
-    channel = ControllerChannel(state, identity, heartbeat_ms, replica_set.log_ends)
-    # A new controller waits for the heartbeats of all brokers.
-    peers = PeerProcesses(state, channel.send_heartbeat)
-    context = _build_context(state, peers, random, stopwatch)
-    pending_work = context.pending_work
-    outgoing = OutgoingStreams(
-        settings.int("replica.fetch.max.bytes"),
-        pending_work.fail_corrupt_log,
-        are_followers_read=settings.get_str("replica.selector.class") == RACK_AWARE_SELECTOR,
-    )
-    incoming = IncomingStreams(
-        settings.int("replica.fetch.backoff.ms"),
-        pending_work.mark_dirty,
-        _warn_refused_records,
-        lambda *arguments: roles.on_leader_lacks_records(*arguments),  # noqa: PLW0108 - built next
-        state.first_number,
-    )
-    roles: ReplicaRoles = ReplicaRoles(
-        _state=state,
-        _pending_work=pending_work,
-        _log_portions=context.log_portions,
-        _peers=peers,
-        _replica_set=replica_set,
-        _outgoing=outgoing,
-        _incoming=incoming,
-        _channel=channel,
-        _role_changed=context.on_role_change,
-    )
-    transaction_reporter = TransactionReporter(state, context.transactions)
-    status = StatusReporter(
-        _state=state,
-        _context=context,
-        _replica_set=replica_set,
-        _outgoing=outgoing,
-        _incoming=incoming,
-        _transaction_reporter=transaction_reporter,
-    )
-    periodic_tasks = PeriodicTasks(
-        _state=state,
-        _transaction_reporter=transaction_reporter,
-        _context=context,
-        _replica_set=replica_set,
-        _checkpoints=checkpoints,
-        _roles=roles,
-        _outgoing=outgoing,
-        _incoming=incoming,
-        _channel=channel,
-        compactions=Compactions(state, pending_work, checkpoints),
-    )
-    admission = RequestAdmission(context, stopwatch, random)
-    shutdown = Shutdown(state, checkpoints, roles, channel)
-    metadata = MetadataUpdates(
-        state, context, replica_set, roles, outgoing, channel, periodic_tasks.compactions
-    )
-    membership = Membership(
-        _state=state,
-        _context=context,
-        _channel=channel,
-        _metadata=metadata,
-        _outgoing=outgoing,
-        _incoming=incoming,
-        _admission=admission,
-        _shutdown=shutdown,
-    )
-    return BrokerParts(
-        context=context,
-        checkpoints=checkpoints,
-        replica_set=replica_set,
-        outgoing=outgoing,
-        incoming=incoming,
-        channel=channel,
-        roles=roles,
-        admission=admission,
-        status=status,
-        periodic_tasks=periodic_tasks,
-        shutdown=shutdown,
-        membership=membership,
-    )
+    def __init__(
+        self, state: BrokerState, identity: bus.Register, random: Random, stopwatch: Stopwatch
+    ) -> None:
+        settings = state.settings
+        self.checkpoints = Checkpoints(state.files)
+        self.replica_set = LocalReplicas(state, random, self.checkpoints)
+        third_of_session_ms = max(settings.int("broker.session.timeout.ms") // 3, 1)
+        heartbeat_ms = min(settings.int("broker.heartbeat.interval.ms"), third_of_session_ms)
+        self.channel = ControllerChannel(state, identity, heartbeat_ms, self.replica_set.log_ends)
+        # A new controller waits for the heartbeats of all brokers.
+        peers = PeerProcesses(state, self.channel.send_heartbeat)
+        self.context = _build_context(state, peers, random, stopwatch)
+        pending_work = self.context.pending_work
+        self.outgoing = OutgoingStreams(
+            settings.int("replica.fetch.max.bytes"),
+            pending_work.fail_corrupt_log,
+            are_followers_read=settings.get_str("replica.selector.class") == RACK_AWARE_SELECTOR,
+        )
+        self.incoming = IncomingStreams(
+            settings.int("replica.fetch.backoff.ms"),
+            pending_work.mark_dirty,
+            _warn_refused_records,
+            lambda *arguments: self.roles.on_leader_lacks_records(*arguments),  # noqa: PLW0108
+            state.first_number,
+        )
+        self.roles: ReplicaRoles = ReplicaRoles(
+            _state=state,
+            _pending_work=pending_work,
+            _log_portions=self.context.log_portions,
+            _peers=peers,
+            _replica_set=self.replica_set,
+            _outgoing=self.outgoing,
+            _incoming=self.incoming,
+            _channel=self.channel,
+            _role_changed=self.context.on_role_change,
+        )
+        transaction_reporter = TransactionReporter(state, self.context.transactions)
+        self.status = StatusReporter(
+            _state=state,
+            _context=self.context,
+            _replica_set=self.replica_set,
+            _outgoing=self.outgoing,
+            _incoming=self.incoming,
+            _transaction_reporter=transaction_reporter,
+        )
+        self.periodic_tasks = PeriodicTasks(
+            _state=state,
+            _transaction_reporter=transaction_reporter,
+            _context=self.context,
+            _replica_set=self.replica_set,
+            _checkpoints=self.checkpoints,
+            _roles=self.roles,
+            _outgoing=self.outgoing,
+            _incoming=self.incoming,
+            _channel=self.channel,
+            compactions=Compactions(state, pending_work, self.checkpoints),
+        )
+        self.admission = RequestAdmission(self.context, stopwatch, random)
+        self.shutdown = Shutdown(state, self.checkpoints, self.roles, self.channel)
+        metadata = MetadataUpdates(
+            state,
+            self.context,
+            self.replica_set,
+            self.roles,
+            self.outgoing,
+            self.channel,
+            self.periodic_tasks.compactions,
+        )
+        self.membership = Membership(
+            _state=state,
+            _context=self.context,
+            _channel=self.channel,
+            _metadata=metadata,
+            _outgoing=self.outgoing,
+            _incoming=self.incoming,
+            _admission=self.admission,
+            _shutdown=self.shutdown,
+        )
 
 
 def _build_context(

@@ -25,11 +25,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
 from kcluster.core.log.producers import ProducerStates
 from kcluster.core.replication.follower_state import FollowerPhase
-from kcluster.core.turn import Buffer, EventHandlers, MessageHandlers, Timer, Turn
+from kcluster.core.turn import Buffer, MessageHandlers, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.wire.bus.servers import (
     ABANDONED,
@@ -58,10 +56,6 @@ same message has the positions of the streams that are idle for half of this tim
 
 ENTRIES_PER_OPEN: Final = 1000
 """Maximum number of partitions in one `Open` message."""
-
-
-class StreamRetryDue(Timer, msgspec.Struct):
-    """Timer event: send `Open` again for streams that were refused or got no response."""
 
 
 class IncomingStreams:
@@ -147,10 +141,6 @@ class IncomingStreams:
                 self._reopen(replica, turn, OPEN_RETRY_MS)
 
     # --- messages from leaders ------------------------------------------------------------
-
-    @property
-    def events(self) -> EventHandlers:
-        return {StreamRetryDue: lambda _, turn: self.retry_opens(turn)}
 
     @property
     def messages(self) -> MessageHandlers:
@@ -342,6 +332,7 @@ class IncomingStreams:
     # --- timers ---------------------------------------------------------------------------
 
     def retry_opens(self, turn: Turn) -> None:
+        """Send `Open` again for streams that were refused or got no response."""
         self._is_armed = False
         for replica in list(self._unsettled):
             state = replica.follower
@@ -374,4 +365,4 @@ class IncomingStreams:
     def _start_retry_timer(self, turn: Turn) -> None:
         if self._unsettled and not self._is_armed:
             self._is_armed = True
-            turn.set_timer(min(self._backoff_ms, OPEN_RETRY_MS) // 2 + 1, StreamRetryDue())
+            turn.call_later(min(self._backoff_ms, OPEN_RETRY_MS) // 2 + 1, self.retry_opens)

@@ -34,7 +34,7 @@ from kcluster.basics.limits import LIMITS
 from kcluster.core.replication.leader import JOINED_BYTES, LeaderState
 from kcluster.core.replication.push_stream import FollowerBroker, PushStream
 from kcluster.core.replication.throttle import Throttles
-from kcluster.core.turn import Buffer, EventHandlers, Timer, Turn
+from kcluster.core.turn import Buffer, Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.wire.bus.servers import (
     ABANDONED,
@@ -63,15 +63,6 @@ followers would otherwise fall behind at a few MB/s."""
 URGENT_MS: Final = 10
 PROBE_MS: Final = 500
 """How long the last push of a stream may be unacknowledged before the leader sends a probe."""
-
-
-class WatermarksDue(Timer, msgspec.Struct):
-    """The timer for pushing changed high watermarks or log start offsets to followers when there
-    were no new records to send them with."""
-
-
-class ThrottleDue(Timer, msgspec.Struct):
-    """Timer event: a throttled stream may continue. The end of the turn pushes to it."""
 
 
 class OutgoingStreams:
@@ -278,16 +269,10 @@ class OutgoingStreams:
                 is_urgent = self._are_followers_read or stream.sent_log_start != log_start
                 if is_urgent and not self._is_armed:
                     self._is_armed = True
-                    turn.set_timer(URGENT_MS, WatermarksDue())
+                    turn.call_later(URGENT_MS, self._on_watermarks_due)
 
-    @property
-    def events(self) -> EventHandlers:
-        return {
-            WatermarksDue: lambda _, turn: self.on_watermarks_due(),
-            ThrottleDue: lambda _, turn: self.on_throttle_due(),
-        }
-
-    def on_watermarks_due(self) -> None:
+    def _on_watermarks_due(self, turn: Turn) -> None:
+        """Push the high watermarks and log start offsets that no new records have taken along."""
         self._is_armed = False
         self._queue_watermark_pushes()
 
@@ -380,9 +365,9 @@ class OutgoingStreams:
     def _arm_throttle_timer(self, turn: Turn, wait_ms: int) -> None:
         if not self._is_throttle_armed:
             self._is_throttle_armed = True
-            turn.set_timer(wait_ms, ThrottleDue())
+            turn.call_later(wait_ms, self._on_throttle_due)
 
-    def on_throttle_due(self) -> None:
+    def _on_throttle_due(self, turn: Turn) -> None:
         """Record that the throttle timer has fired, so that a new one can be started. The throttled
         streams are pushed afterwards by `BrokerCore.after_writes`, as usual."""
         self._is_throttle_armed = False

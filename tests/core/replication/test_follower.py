@@ -9,10 +9,10 @@ import pytest
 from kcluster.basics.partitions import TopicPartition
 from kcluster.core import traces
 from kcluster.core.metadata.records import ConfigChanged
-from kcluster.core.replication.follower import IDLE_MS, OPEN_RETRY_MS, StreamRetryDue
+from kcluster.core.replication.follower import IDLE_MS, OPEN_RETRY_MS
 from kcluster.core.replication.follower_state import FollowerPhase
 from kcluster.core.replication.leader import JOINED_BYTES
-from kcluster.core.turn import MessageReceived, SyncCompleted
+from kcluster.core.turn import CallDue, MessageReceived, SyncCompleted
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from tests.support.core.broker.harness import BrokerHarness, batch, values_of
@@ -90,7 +90,7 @@ def test_a_stream_that_is_accepted_just_when_it_is_given_up_does_not_outlive_its
     [first_push] = intercept(harness, bus.Push, to=2)
     first_stream = stream_of(harness, 2)
     harness.now_ms += OPEN_RETRY_MS
-    harness[2].run(StreamRetryDue(), first_push)
+    harness[2].run(CallDue(harness[2].core.parts.incoming.retry_opens), first_push)
     harness.deliver()
     harness.change(leader=1)
     harness[1].run(write(b"a"))

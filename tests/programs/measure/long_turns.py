@@ -26,6 +26,7 @@ import pstats
 import re
 import sys
 from multiprocessing.connection import Connection
+from pathlib import Path
 
 from kcluster import core
 from kcluster.core.turn import Timer
@@ -39,6 +40,8 @@ NEVER = 2**31 - 1
 """The threshold for full garbage collections. They would scan the objects of four servers, which no
 real process has together."""
 
+CALLED_LATER = re.compile(r"\.call_later\(.*?, (?:partial\()?[\w\[\]]+\.(\w+)")
+
 NOT_MEASURED = {
     r".*Group.*|Heartbeat|(Txn)?Offset(Commit|Fetch|Delete)|Share.*|SessionExpiryDue": (
         "They belong to groups, whose turns depend on members and offsets."
@@ -46,7 +49,8 @@ NOT_MEASURED = {
     r"Sasl.*|PasswordCheckJob": "They concern one user, and a thread checks the password.",
     r"StartupWaitTimer": "It holds the same elections as the last heartbeat of a start.",
     r"ShutdownOverdue": "It closes the logs as Stop does.",
-    r"TransactionalRetryDue": "It serves one request again.",
+    r"serve": "It serves one request of a transactional producer again.",
+    r"CallDue": "Each function that it calls counts as a timer.",
 }
 """Why some APIs and timers have no case, by a pattern for their names."""
 
@@ -86,6 +90,8 @@ def unmeasured_names(events: list[str]) -> list[str]:
         importlib.import_module(module.name)
     names = {api.name for api in APIS.values()}
     names |= {timer.__name__ for timer in Timer.__subclasses__()}
+    for file in Path(core.__file__).parent.rglob("*.py"):
+        names.update(CALLED_LATER.findall(file.read_text()))
     names -= {event.split()[1] for event in events}
     return sorted(name for name in names if not re.fullmatch("|".join(NOT_MEASURED), name))
 

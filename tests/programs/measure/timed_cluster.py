@@ -266,6 +266,8 @@ def _break_off(*_: object) -> None:
 def _timer_name(timer: t.Timer) -> str:
     if isinstance(timer, TaskDue):
         return f"TaskDue {timer.task.__name__.lstrip('_')}"
+    if isinstance(timer, t.CallDue):
+        return getattr(timer.call, "func", timer.call).__name__  # A partial has no name.
     return type(timer).__name__
 
 
