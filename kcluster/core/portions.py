@@ -25,7 +25,7 @@ class Portions:
         """The turn that has done `_work`."""
 
     def room(self, turn: Turn) -> int:
-        """Return how much more work this turn may do. A turn within a pause may do none."""
+        """Return how much more work this turn may do. None begins within a pause."""
         if turn.number == self._turn_number:
             return max(self._size() - self._work, 0)
         is_pausing = self._pause_end_ms is not None and turn.now_ms < self._pause_end_ms

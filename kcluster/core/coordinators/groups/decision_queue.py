@@ -54,6 +54,7 @@ class DecisionQueue:
             return
         self._waiting.setdefault(group_id, deque()).append(decision)
         self._waiting_count += 1
+        self._portions.resume_after(turn)
 
     def _run_waiting(self, turn: Turn) -> None:
         while self._waiting and self._portions.room(turn):
