@@ -518,3 +518,11 @@ def test_a_failed_probe_does_not_hide_what_the_program_loses_at_a_restart(app, r
     assert app.started.count("hold-one") == 2
     assert code == 11
     assert "lost" in [finding["kind"] for finding in report["trials"][0]["findings"]]
+
+
+@pytest.mark.parametrize(("reaction", "code"), [([], 11), ([At(90, exits=1)], 0)])
+def test_a_program_that_exits_at_its_probe_is_not_stuck(app, reaction, code):
+    idle = [At(1, results={"out": results()})]
+    without_probe = {"lifetimes": [idle, finishes({"out": results()})]}
+    app.tries["hold-one"] = iter([{"lifetimes": [[*idle, *reaction]]}, without_probe])
+    assert app.report("--trial", "hold-one", "--strict")[0] == code

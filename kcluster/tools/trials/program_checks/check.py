@@ -160,7 +160,8 @@ def _assess_results(
         if remainder := _describe_remainder(differences):
             text += f"; {remainder[1]}"
         return _Assessment(Obstacle.NO_REFERENCE, text, accounts)
-    differences += _stall(progress, comparison, has_loss=bool(find_loss(differences)))
+    if not history.may_be_idle:
+        differences += _stall(progress, comparison, has_loss=bool(find_loss(differences)))
     if unproved := comparison.outputs_missing_without_faults(accounts):
         names = [output.name for output in unproved]
         differences = [found for found in differences if found.output not in names]

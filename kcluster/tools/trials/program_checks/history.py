@@ -252,6 +252,8 @@ class History(msgspec.Struct, kw_only=True, omit_defaults=True):
     """Whether a reference with the whole input has run after it. Values that are new in this run
     would differ there too, if they varied without faults."""
     events: list[Event] = []
+    may_be_idle: bool = False
+    """Whether the program has exited at the probe of an earlier try, so that it was not stuck."""
     is_job: bool = False
     """Whether the program was started anew for each portion of the input."""
     kept_cluster: str = ""

@@ -346,7 +346,9 @@ class TrialRunner:
         self._add_needed_references(history)
         if history.has_failed_probe and not history.abandoned:
             self._report(history, trial)
-            return self._try(trial, phases, is_second_try=is_second_try, may_probe=False)
+            has_exited = not history.events_of(Stopped)
+            history = self._try(trial, phases, is_second_try=is_second_try, may_probe=False)
+            history.may_be_idle = has_exited
         return history
 
     # --- sweeps ---------------------------------------------------------------------------
