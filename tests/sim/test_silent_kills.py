@@ -44,7 +44,7 @@ class SilentKill:
     def assert_unnoticed(self) -> None:
         for id in set(self.cluster.broker_ids) - {self.dead}:
             assert self.core(id).image.partition(ORDERS).leader == self.dead
-            assert not self.core(id).peers.has_dead_brokers()
+            assert not self.core(id).context.peers.has_dead_brokers()
 
     def assert_back_after_its_session(self) -> None:
         self.cluster.run(1_500)

@@ -6,10 +6,8 @@ See `repeated_produce.py`.
 from __future__ import annotations
 
 import struct
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from kcluster.core.broker.apis import produce
-from kcluster.core.log.partition_log import LogAppendInfo
 from kcluster.wire.apis import APIS
 from kcluster.wire.codec.frame import CLIENT_ID_AT, KIND, SIZE, RequestHeader, response_frame
 from kcluster.wire.codec.message import encode_parts
@@ -19,9 +17,6 @@ from kcluster.wire.messages.produce import (
     ProduceResponse,
     TopicProduceResponse,
 )
-
-if TYPE_CHECKING:
-    from kcluster.core.turn import Turn
 
 _NUMBERS: Final = struct.Struct(">qqq")
 """Base offset, append time and log start offset, which are next to each other in a response."""
@@ -33,8 +28,8 @@ class ProduceTemplate:
     their records, so they need no decoding and their responses no encoding."""
 
     __slots__ = (
-        "_after", "_before", "_layout", "_size", "client_id", "data", "head", "head_layout",
-        "is_flexible", "kind", "request", "size_at", "version",
+        "after_numbers", "before_numbers", "client_id", "data", "head", "head_layout",
+        "is_flexible", "kind", "request", "response_layout", "response_size", "size_at", "version",
     )  # fmt: skip
 
     def __init__(
@@ -61,26 +56,9 @@ class ProduceTemplate:
         body = encode_parts(ProduceResponse(responses=[example_topic]), version)
         response = b"".join(response_frame(ProduceRequest.KEY, version, 0, body))
         numbers_at = response.index(_NUMBERS.pack(*_EXAMPLE))
-        self._size = response[: SIZE.size]
-        self._before = response[SIZE.size + 4 : numbers_at]
-        self._after = response[numbers_at + _NUMBERS.size :]
-        self._layout = struct.Struct(f">4si{len(self._before)}sqqq{len(self._after)}s")
-
-    def respond(self, delayed: produce.DelayedProduce, turn: Turn) -> None:
-        """Send a response from this template, or let `produce.py` encode one with an error."""
-        appended = delayed.outcomes[0]
-        if type(appended) is not LogAppendInfo:
-            produce.respond(delayed, turn)
-            return
-        call = delayed.call
-        frame = self._layout.pack(
-            self._size,
-            call.header.correlation_id,
-            self._before,
-            appended.base_offset,
-            appended.log_append_time,
-            appended.log_start_offset,
-            self._after,
+        self.response_size = response[: SIZE.size]
+        self.before_numbers = response[SIZE.size + 4 : numbers_at]
+        self.after_numbers = response[numbers_at + _NUMBERS.size :]
+        self.response_layout = struct.Struct(
+            f">4si{len(self.before_numbers)}sqqq{len(self.after_numbers)}s"
         )
-        call.parts = [frame]
-        delayed.broker.connections.send_ready_responses(turn, call)

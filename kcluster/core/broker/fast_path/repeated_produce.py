@@ -12,11 +12,13 @@ with one batch and acks=all get a template. While quotas, for example, apply to 
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from kcluster.core.broker.apis import produce
 from kcluster.core.broker.connections import NO_BODY, Call
 from kcluster.core.broker.fast_path.produce_template import ProduceTemplate
+from kcluster.core.log.partition_log import LogAppendInfo
 from kcluster.errors import RemoteProtocolError
 from kcluster.wire.apis import APIS, PRODUCE
 from kcluster.wire.codec import varint
@@ -76,8 +78,28 @@ def try_serve(broker: BrokerContext, connection: Connection, frame: memoryview, 
     connection.acks = produce.ALL
     connection.has_one_record = False
     template.data.records = frame[start:end]
-    produce.handle(broker, call, template.request, turn, template.respond)
+    produce.handle(broker, call, template.request, turn, partial(_respond, template))
     return True
+
+
+def _respond(template: ProduceTemplate, delayed: produce.DelayedProduce, turn: Turn) -> None:
+    """Send a response from the template, or let `produce.py` encode one with an error."""
+    appended = delayed.outcomes[0]
+    if type(appended) is not LogAppendInfo:
+        produce.respond(delayed, turn)
+        return
+    call = delayed.call
+    frame = template.response_layout.pack(
+        template.response_size,
+        call.header.correlation_id,
+        template.before_numbers,
+        appended.base_offset,
+        appended.log_append_time,
+        appended.log_start_offset,
+        template.after_numbers,
+    )
+    call.parts = [frame]
+    delayed.broker.connections.send_ready_responses(turn, call)
 
 
 def build_template(
