@@ -101,7 +101,7 @@ def _parse_toml_once(text: str) -> dict[str, Any]:
             raise InvalidInput(f"is nested too deeply {in_line(item.position)}", why)
         if len(item.word) > TOML_WORD_MAX:
             why = f"a key, or a value without quotes, can have at most {TOML_WORD_MAX:,} characters"
-            raise InvalidInput(f"has too long a key or value {in_line(item.position)}", why)
+            raise InvalidInput(f"has a key or value that is too long {in_line(item.position)}", why)
         count += len(item.parts) or 1
         if count > TOML_ITEMS_MAX:
             why = f"a TOML file can have at most {TOML_ITEMS_MAX:,} keys and values"

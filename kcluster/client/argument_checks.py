@@ -374,7 +374,7 @@ class ArgumentChecker:
             if self._selects and not values:
                 raise ArgumentError(
                     f"{self.name}: {self._rest} must not be an empty list",
-                    f"a call without {self._rest} is for all of them",
+                    f"a call without {self._rest} applies to all of them",
                 )
             converted += values
         keywords = {name: self._convert_argument(name, value) for name, value in kwargs.items()}

@@ -563,9 +563,9 @@ class Cluster(OldClusterAliases):
         A process that still runs after `timeout` is killed, with a UserWarning."""
         if broker is None and not role:
             raise ArgumentError(
-                "stop needs the processes to end",
+                "stop needs to know which processes to stop",
                 f"name them by id, or with {', '.join(RoleSelector.__annotations__)}",
-                hint="close(), which ends the whole cluster",
+                hint="close(), which stops the whole cluster",
             )
         ids = process_control.resolve_processes(self._local, broker, more, role)
         return process_control.send_command(
@@ -917,7 +917,7 @@ class Cluster(OldClusterAliases):
         )
         if done.unfinished:
             raise self._timeout_error(
-                f"brokers {done.unfinished} still run tasks that are due", timeout
+                f"brokers {done.unfinished} are still running tasks that are due", timeout
             )
         return done.events
 
@@ -934,7 +934,9 @@ class Cluster(OldClusterAliases):
             self._local.control, self._local.bus_client, names, seconds_to_ms("timeout", timeout)
         )
         if done.unfinished:
-            raise self._timeout_error(f"brokers {done.unfinished} still delete or compact", timeout)
+            raise self._timeout_error(
+                f"brokers {done.unfinished} are still deleting or compacting records", timeout
+            )
         return done.partitions
 
     # --- snapshots -------------------------------------------------------------------------

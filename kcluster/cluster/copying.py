@@ -76,7 +76,7 @@ def copy_topics(
             f"copy: follow_until must be a function, such as event.is_set, not {follow_until!r}"
         )
     if "follow" in options:
-        raise ArgumentError("copy has follow_until in place of follow")
+        raise ArgumentError("copy takes follow_until instead of follow")
     _, checked = _COPY.convert_all((), {"topics": topics, **options})
     replicas = checked.pop("replication_factor", None)
     copy_request = request.CopyRequest(

@@ -86,7 +86,7 @@ class InjectedFault(OldFaultAliases):
                 return client_ids
             if not is_active:
                 break
-        when = f"after {timeout:g} s" if is_active else "at its end"
+        when = f"after {timeout:g} s" if is_active else "when it ended"
         hits = f"{hit_count:,} of {pluralize(count, 'request')}"
         raise ClusterTimeout(f"{when}, fault {self.number} had been triggered by {hits}", self.text)
 
@@ -95,7 +95,7 @@ class InjectedFault(OldFaultAliases):
         [active_fault] = done.faults
         if active_fault.struck is None:
             raise InvalidInput(
-                f"fault {self.number} counts no requests",
+                f"fault {self.number} does not count requests",
                 f"it is a {active_fault.kind} fault, and only request faults count their triggers",
             )
         return active_fault.struck, active_fault.client_ids, done.is_active

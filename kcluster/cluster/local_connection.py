@@ -97,7 +97,7 @@ class LocalConnection(ClusterConnection):
             what = f"cluster {self.name} has no schema registry"
             hint = (
                 "Cluster(schema_registry=True);"
-                " with the fixture kcluster, @pytest.mark.kcluster(schema_registry=True);"
+                " with the kcluster fixture, @pytest.mark.kcluster(schema_registry=True);"
                 " with kcluster_session, kcluster_schema_registry = true in pytest's configuration"
             )
             raise InvalidInput(what, "", hint)

@@ -83,7 +83,7 @@ def leader_of(name: PartitionName, image: ClusterImage) -> int:
     """Return the broker that leads the partition. Raises Unhealthy when there is none."""
     tp, state = find_partition(name, image)
     if state.leader == NO_LEADER:
-        why = "no broker with a replica that may lead is running"
+        why = "none of the replicas that may lead is on a running broker"
         raise Unhealthy(f"{tp} has no leader", why, "kcluster status")
     return state.leader
 
@@ -104,7 +104,7 @@ def followers_of(
 
 def require_one_process_selector(**selectors: object) -> None:
     """Raise ArgumentError unless exactly one of these arguments is given, and none is unknown."""
-    what = f"name processes in one way: by id, or with {', '.join(RoleSelector.__annotations__)}"
+    what = f"select processes in one way: by id, or with {', '.join(RoleSelector.__annotations__)}"
     if unknown := sorted(selectors.keys() - {"broker", *RoleSelector.__annotations__}):
         raise ArgumentError(f"{what}; unknown: {', '.join(unknown)}")
     named = [name for name, value in selectors.items() if value is not None and value is not False]

@@ -107,7 +107,7 @@ def attach_to_inherited(run: InheritedRun) -> Cluster:
     cluster_file = read_cluster(directory)
     if lock_holder_pid(directory) is None or cluster_file is None:
         raise UsageError(
-            "the cluster of `kcluster run` has ended",
+            "the cluster that `kcluster run` started is no longer running",
             "a test or a command has stopped it",
             "kcluster run -- COMMAND",
         )

@@ -51,7 +51,7 @@ def set_password(admin: Admin, security_dir: Path, user: str, password: str | No
     """Create the user, or change the password. Without `password`, a random one is made."""
     password = password or make_password()
     if "\n" in password or "\r" in password:
-        raise ArgumentError("a password has only one line")
+        raise ArgumentError("a password can have only one line")
     admin.upsert_user_scram_credentials(user, password)
     write_password(security_dir, user, password)
 
@@ -101,7 +101,7 @@ def _parse_operation(text: str, resource: Resource) -> Operation:
         if operation.name == text.strip().upper().replace("-", "_"):
             return operation
     why = f"valid values are {', '.join(operation.name.lower() for operation in possible)}"
-    raise ArgumentError(f"{text!r} is not an operation of this resource", why)
+    raise ArgumentError(f"{text!r} is not an operation on this resource", why)
 
 
 def matches_password(image: ClusterImage, user: str, password: str) -> bool:

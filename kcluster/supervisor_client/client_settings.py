@@ -249,7 +249,7 @@ def _require_password(security_dir: Path, user: str, cluster: str) -> str:
     except (OSError, UnicodeDecodeError) as error:
         raise UsageError(
             f"cannot read {password_file(security_dir, user)}",
-            getattr(error, "strerror", None) or "it is not text in UTF-8",
+            getattr(error, "strerror", None) or "it is not UTF-8 text",
             f"kcluster user password {shlex.quote(user)} -c {cluster}",
         ) from None
     if not password:
@@ -257,12 +257,12 @@ def _require_password(security_dir: Path, user: str, cluster: str) -> str:
         names = [unquote(file.name) for file in files]
         what = f"the password of user {user} is not known here"
         if similar_users := [name for name in names if name.casefold() == user.casefold()]:
-            why = f"that of {similar_users[0]} is known, and names are case-sensitive"
+            why = f"the password of {similar_users[0]} is known, and names are case-sensitive"
             raise NotFound(what, why, f"--user {shlex.quote(similar_users[0])}")
         raise UnknownPassword(
             what,
-            "only those that kcluster has made or was given are kept in the cluster's directory."
-            " If another program has made the user, `kcluster user password` gives it a new one",
+            "the cluster's directory has only passwords that kcluster generated or was given."
+            " If another program created the user, `kcluster user password` sets a new one",
             f"kcluster user add {shlex.quote(user)} -c {cluster}",
         )
     return password

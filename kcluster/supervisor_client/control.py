@@ -289,7 +289,7 @@ class ControlClient(ZmqClient):
 
     def _command_timeout_error(self, timeout_ms: int, cause: str) -> ControlTimeout:
         what = f"the supervisor of cluster {self.name} has not finished in {timeout_ms} ms"
-        why = cause or "it responds, but the command takes longer"
+        why = cause or "it is responding, but the command needs more time"
         return ControlTimeout(what, why, f"kcluster status -c {self.name}")
 
 
@@ -300,7 +300,7 @@ def no_response_error(name: str, supervisor_pid: int) -> ControlTimeout:
     why = f"{process} hangs, is very busy, or has exited"
     if _is_suspended(supervisor_pid):
         error = SupervisorSuspended
-        why = f"{process} is stopped; kill -CONT {supervisor_pid} continues it"
+        why = f"{process} is stopped; kill -CONT {supervisor_pid} resumes it"
     what = f"the supervisor of cluster {name} does not respond"
     return error(what, why, f"kcluster down --force -c {name}")
 

@@ -21,7 +21,7 @@ def parse_kafka_release(version: str | None) -> str | None:
         closest = next((name for name in known if name in version), oldest_or_newest)
         raise InvalidInput(
             f"{option_name('like_kafka')} cannot be {version!r}",
-            f"kcluster can be like Apache Kafka {', '.join(known)}",
+            f"kcluster can emulate Apache Kafka {', '.join(known)}",
             start_hint(like_kafka=closest),
         )
     return format_release(release)

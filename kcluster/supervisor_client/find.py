@@ -60,7 +60,7 @@ def recorded_cluster(name: str) -> tuple[Path, ClusterFile]:
     require_local_name(name)
     if (renamed := find_renamed_cluster(name)) is not None:
         what = f"the directory of cluster {name} is called {renamed} now"
-        why = "the name of a cluster is that of its directory"
+        why = "a cluster is named after its directory"
         raise NotRunning(what, why, f"kcluster up -c {renamed}").suggesting_start()
     names = ", ".join(other for other, _ in list_clusters())
     why = f"clusters on this machine: {names}" if names else "none has been started here"

@@ -81,7 +81,7 @@ def read_password_file(path: Path) -> str:
     except UnicodeDecodeError:
         password = "\0"
     if "\0" in password:  # UTF-16 without a byte order mark also looks like this
-        why = "it is not text in UTF-8"
+        why = "it is not UTF-8 text"
     elif len(password) > PASSWORD_MAX:
         why = f"its first line has more than {PASSWORD_MAX} characters"
     elif password.strip():

@@ -72,7 +72,7 @@ def normalize_encoding(name: str) -> str:
     except (LookupError, ValueError):
         raise InvalidInput(
             f"there is no encoding {name!r}",
-            "known are auto, binary (unchanged bytes), utf-8, utf-16, windows-1252, latin-1,"
+            "choose from auto, binary (unchanged bytes), utf-8, utf-16, windows-1252, latin-1,"
             " shift_jis and the other text encodings of Python",
             "--encoding windows-1252",
         ) from None
@@ -115,8 +115,8 @@ def compression_error(content: bytes, command: str = "") -> UsageError | None:
     for name, (start, unpack) in COMPRESSED_FORMATS.items():
         if re.match(start, content, re.DOTALL):
             hint = f"{unpack} FILE | {command}" if command else f"{unpack} FILE > records.jsonl"
-            why = "it has to be unpacked before its lines can be read"
-            return InvalidInput(f"the input is packed with {name}", why, hint)
+            why = "it has to be decompressed before its lines can be read"
+            return InvalidInput(f"the input is compressed with {name}", why, hint)
     return None
 
 

@@ -128,7 +128,7 @@ def test_a_key_with_many_parts_is_refused_also_if_it_is_incomplete(form: str) ->
 @pytest.mark.parametrize("form", ["{} = 1", "[{}]", "a = {}", "a = [{}]", "a = {{ {} = 1 }}"])
 def test_a_key_or_a_number_may_have_2000_characters(form: str) -> None:
     assert repr(user_files.parse_toml(form.format("0x".ljust(2_000, "f")), "f"))
-    with pytest.raises(InvalidInput, match="too long a key or value in line 1"):
+    with pytest.raises(InvalidInput, match="a key or value that is too long in line 1"):
         user_files.parse_toml(form.format("0x".ljust(2_001, "f")), "f")
 
 

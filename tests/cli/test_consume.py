@@ -85,7 +85,7 @@ VALUES = {
 def test_options_that_conflict_are_refused_by_name(rule, capsys) -> None:
     if rule.relation == "excludes":
         options = [rule.option, rule.other]
-        error = f"{rule.option} and {rule.other} exclude each other"
+        error = f"{rule.option} and {rule.other} cannot be used together"
     else:
         options = [rule.option]
         error = f"{rule.option} needs {rule.other}"

@@ -98,7 +98,7 @@ def test_a_file_that_cannot_be_read_is_named(name: str, why: str, tmp_path: Path
 
 def test_a_value_and_a_file_exclude_each_other(capsys: pytest.CaptureFixture[str]) -> None:
     assert main.run(["produce", "orders", "tea", "--file", "a.txt"]) == 2
-    assert "a value and --file exclude each other" in capsys.readouterr().err
+    assert "a value and --file cannot be used together" in capsys.readouterr().err
 
 
 def test_a_retention_that_cannot_be_read_is_taken_as_the_default(

@@ -111,10 +111,10 @@ def test_a_compressed_file_is_refused_unless_its_bytes_are_wanted(name, module, 
     content = module.compress(b'{"id": 1}\n' * 500)
     reader = LineReader()
     assert reader.feed(content, is_last=True) == []
-    assert f"packed with {name}" in reader.problem.what
+    assert f"compressed with {name}" in reader.problem.what
     assert LineReader(BINARY).feed(content, is_last=True)
     (tmp_path / "orders").write_bytes(content)
-    with pytest.raises(UsageError, match=f"packed with {name}"):
+    with pytest.raises(UsageError, match=f"compressed with {name}"):
         read_records(tmp_path / "orders", 1)
 
 

@@ -60,7 +60,7 @@ _GROUP_ERRORS = {
         " cooperative-sticky assignor"
     ),
     ErrorCode.GROUP_MAX_SIZE_REACHED: "group {group} has reached its maximum number of members",
-    ErrorCode.INVALID_GROUP_ID: "{group!r} cannot be the name of a group",
+    ErrorCode.INVALID_GROUP_ID: "{group!r} is not a valid group name",
 }
 
 RecordTransform = Callable[[Sequence[ConsumerRecord]], Sequence[ConsumerRecord]]

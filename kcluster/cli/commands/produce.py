@@ -173,9 +173,9 @@ def produce(
     if whole:
         _check_whole_input(value, key_delimiter, input_format, encoding)
     if value is not None and file is not None:
-        why = "the value is a single record, and each line of the file is one"
+        why = "the value is a single record, but --file writes one record per line"
         hint = f"kcluster produce {topic} --file {shell_quote(str(file))}{at}"
-        raise InvalidInput("a value and --file exclude each other", why, hint)
+        raise InvalidInput("a value and --file cannot be used together", why, hint)
     checks_format = input_format is None
     input_format = input_format or InputFormat.LINES
     delimiter = _parse_delimiter(key_delimiter, key, input_format)
@@ -276,7 +276,7 @@ def _check_whole_input(
     for name, conflicts in is_given.items():
         if conflicts:
             why = "--whole writes all of --file or standard input unchanged, as one value"
-            raise InvalidInput(f"{name} and --whole exclude each other", why)
+            raise InvalidInput(f"{name} and --whole cannot be used together", why)
 
 
 def _key_hint(input_format: InputFormat, *, is_single: bool) -> str:

@@ -179,7 +179,7 @@ def up(
             serve_stdin_commands(os.environ.get("KCLUSTER_CLUSTER", cluster), is_shared=True)
             return 0
         if other := typed & {"detach", "dir"}:
-            why = "an attached cluster ends with this command"
+            why = "an attached cluster stops when this command exits"
             raise InvalidInput(f"--attached and --{min(other)} cannot be used together", why)
         # In a config file, these options are meant for the cluster that a developer keeps running.
         cluster = cluster if "cluster" in typed else f"test-{os.getpid()}"
@@ -350,7 +350,7 @@ class _UpCommand:
             self._forward_interrupts()
         match event:
             case "running" if self._is_attached:
-                why = "an attached cluster is a new one"
+                why = "--attached always starts a new cluster"
                 raise UsageError(f"cluster {name} is already running", why, "leave out -c")
             case "running":
                 starting.check_same_options(line)

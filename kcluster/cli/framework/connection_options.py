@@ -168,7 +168,7 @@ def required_registry(cluster: str, bootstrap: str | None, url: str | None) -> R
         hint = "kcluster down && kcluster up --schema-registry"
         raise UsageError(f"cluster {cluster} has no schema registry", why, hint).suggesting_start()
     why = "brokers do not know the address of a registry"
-    raise InvalidInput("no schema registry is named", why, "--registry URL")
+    raise InvalidInput("no schema registry was given", why, "--registry URL")
 
 
 class SaveClusterOption(NamedTuple):
@@ -183,7 +183,7 @@ def parse_save_options(save: str | None, save_read_only: str | None) -> SaveClus
     if save_read_only is None:
         return None if save is None else SaveClusterOption(save, is_read_only=False)
     if save is not None:
-        why = "a command saves one name"
+        why = "a command can save only one name"
         raise InvalidInput("--save cannot be used with --save-read-only", why)
     return SaveClusterOption(save_read_only, is_read_only=True)
 
@@ -205,7 +205,7 @@ def resolve_external_cluster(
         if _given or save_request is not None:
             saving = "save-read-only" if save_request and save_request.is_read_only else "save"
             name = next(iter(_given), saving).replace("_", "-")
-            why = "a cluster of this machine has a name, and is shown without authentication"
+            why = "a local cluster is selected by name, and is shown without authentication"
             raise InvalidInput(f"--{name} needs --bootstrap", why, "-b HOST:PORT")
         return cluster, None
     to = broker_target(cluster, bootstrap)
@@ -253,7 +253,7 @@ def resolve_copy_endpoint(
     if name is None:
         address = settings.get(properties.BOOTSTRAP)
         if not address:
-            why = "the command does not know to which Kafka it has to connect"
+            why = "the command does not know which Kafka cluster to connect to"
             raise InvalidInput(f"{file} has no bootstrap.servers", why, f"{option} HOST:PORT")
     if file:
         to = ConnectionTarget(
@@ -298,7 +298,7 @@ def _save_cluster(
     if not save_request.is_read_only:
         saved_clusters.require_writable(name, "--save", f"kcluster forget -c {name}")
         if target.is_read_only:
-            hint = "the option --save-read-only in its place"
+            hint = "--save-read-only instead"
             saved_clusters.require_writable(cluster, "--save", hint)
     target.connect().close()
     values = _security_values(cluster) | _registry_values(cluster, url)
@@ -428,7 +428,7 @@ def _local_bootstrap(cluster: str, file: str) -> str:
     except UsageError as error:
         raise error.reworded(
             f"{file} has no bootstrap.servers, and {error.what}",
-            "the command does not know to which Kafka it has to connect",
+            "the command does not know which Kafka cluster to connect to",
             "-b HOST:PORT",
         ) from None
 

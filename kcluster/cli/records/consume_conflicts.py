@@ -21,21 +21,21 @@ _GROUP_ASSIGNS: Final = "the group decides which partitions this member reads"
 RULES: Final = (
     Rule("--strict", "needs", "--mask", "without rules, all records are unmasked"),
     Rule("--mask", "excludes", "-g",
-         "the group would commit records whose masked fields it has never got"),
+         "the group would commit records whose masked fields it never received"),
     Rule("--mask", "excludes", "--share",
-         "the group would acknowledge records whose masked fields it has never got"),
+         "the group would acknowledge records whose masked fields it never received"),
     Rule("--mask", "excludes", "--grep",
          "it searches the unmasked records, and its messages can quote them"),
     Rule("--mask", "excludes", "--isolation-level read_uncommitted",
-         "like a copy, it takes only committed records"),
+         "like a copy, it reads only committed records"),
     Rule("--share", "excludes", "-g", "a group is either a consumer group or a share group"),
     Rule("--share", "excludes", "-p", _GROUP_ASSIGNS),
     Rule("--grep", "excludes", "--share",
          "the records that do not match would be acknowledged, and no member would get them"),
     Rule("--share", "excludes", "-e",
-         "a queue has no end, because released records come again; -n exits after N records"),
+         "a queue has no end, because released records are redelivered; -n exits after N records"),
     Rule("--share", "excludes", "--isolation-level read_committed",
-         "all members use the setting share.isolation.level of their group"),
+         "all members use their group's share.isolation.level setting"),
     Rule("--share", "excludes", "--from POSITION",
          "a new share group begins only at start or end; `kcluster group reset` moves it"),
     Rule("--ack", "needs", "--share", _ONLY_QUEUES),
@@ -56,7 +56,7 @@ def check_conflicts(is_given: Mapping[str, bool]) -> None:
     could lose an option which protects the user, such as --mask or --ack release."""
     for option, relation, other, why in RULES:
         if is_given[option] and relation == "excludes" and is_given[other]:
-            what = f"{option} and {other} exclude each other"
+            what = f"{option} and {other} cannot be used together"
             raise InvalidInput(what, why, f"the same command without {other}")
         if is_given[option] and relation == "needs" and not is_given[other]:
             raise InvalidInput(f"{option} needs {other}", why, f"the same command with {other}")

@@ -275,8 +275,8 @@ class ProduceSession:
         The message of `problem` says what has become of the transaction.
         """
         if problem.code is ErrorCode.INVALID_TRANSACTION_TIMEOUT:
-            what = "the cluster allows no transaction with this timeout"
-            why = "it is longer than the setting transaction.max.timeout.ms of the brokers"
+            what = "the cluster does not allow this transaction timeout"
+            why = "it is longer than the brokers' transaction.max.timeout.ms setting"
             return InvalidInput(what, why, "--transaction-timeout 1m")
         name = self.settings.transactional_id or ""
         hint = command_with_name("transaction describe", name, self.at)

@@ -60,7 +60,7 @@ def error_for_code(
             | ErrorCode.CLUSTER_AUTHORIZATION_FAILED
         ):
             what = message.replace(code.name, "access is denied")
-            why = f"{code.name}: no ACL allows this to the user, or one denies it"
+            why = f"{code.name}: no ACL allows the user to do this, or an ACL denies it"
             return UsageError(what, why, f"kcluster acl ls{hint_options}")
         case ErrorCode.OFFSET_OUT_OF_RANGE:
             hint = f"kcluster consume {topic} --from start{hint_options}"

@@ -155,7 +155,7 @@ class ConnectionSecurity:
             token = read_file_or_pem(security.token_file, "the token").strip()
             if not token.isascii():
                 what = f"cannot read the token in {security.token_file}"
-                raise InvalidInput(what, "it is not text in ASCII")
+                raise InvalidInput(what, "it is not ASCII text")
         credentials = Credentials(
             mechanism, security.user, security.password, token, security.token_extensions
         )

@@ -55,7 +55,7 @@ def parse(text: str, warn: Callable[[str], None]) -> LoginModuleConfig:
     if tokens.count((";", True)) > 1:
         raise ValueError("it names more than one login module")
     if len(tokens) < 3 or tokens[1][0].lower() not in FLAGS:
-        raise ValueError("after the name of the login module, it lacks the word `required`")
+        raise ValueError("the word `required` is missing after the name of the login module")
     pairs = tokens[2:-1]
     options = {}
     for at in range(0, len(pairs), 3):

@@ -60,10 +60,14 @@ class ClientSecurity:
         )
         if self.mechanism and not mechanism:
             why = f"valid values are {', '.join(MECHANISMS)}"
-            raise ArgumentError(f"this client has no SASL mechanism {self.mechanism!r}", why)
+            raise ArgumentError(
+                f"this client does not support SASL mechanism {self.mechanism!r}", why
+            )
         if self.tls_version not in ("", *TLS_VERSIONS):
             why = f"valid values are {', '.join(TLS_VERSIONS)}"
-            raise ArgumentError(f"this client has no TLS version {self.tls_version!r}", why)
+            raise ArgumentError(
+                f"this client does not support TLS version {self.tls_version!r}", why
+            )
         if self.token_file and mechanism not in ("", OAUTHBEARER):
             raise ArgumentError("a token file cannot be used here", "only OAUTHBEARER has tokens")
         if mechanism == OAUTHBEARER and not self.token_file:

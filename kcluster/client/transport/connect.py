@@ -81,7 +81,9 @@ class ConnectionTarget:
         if self.user is None and security is None:
             return where, None
         if isinstance(where, Transport):
-            raise ArgumentError("user and security cannot be set for a transport that is open")
+            raise ArgumentError(
+                "user and security cannot be set for a transport that is already open"
+            )
         if self.user is None:
             if self.cluster is None:
                 return where, security
@@ -90,8 +92,9 @@ class ConnectionTarget:
             return running_cluster(self.cluster).bootstrap, security
         if self.cluster is None or security is not None:
             raise ArgumentError(
-                "a client needs more than the name of its user",
-                "kcluster knows the password only for a local cluster",
+                "the user argument gives the client a name, but no password",
+                "kcluster knows passwords only for a local cluster;"
+                " otherwise a client needs more than the name",
                 "security=ClientSecurity(user=..., password=...)",
             )
         from kcluster.client.security.local_user import local_security  # noqa: PLC0415 - rarely needed
@@ -155,7 +158,7 @@ def parse_bootstrap(text: str) -> list[tuple[str, int]]:
         if not host or "/" in host or not port.isdecimal() or not 0 < int(port) < 65536:
             raise InvalidInput(
                 f"{item.strip()!r} is not an address",
-                "a bootstrap address is host:port, several are separated by commas",
+                "bootstrap addresses have the form host:port, and are separated by commas",
                 "--bootstrap 127.0.0.1:19092",
             )
         addresses.append((host.strip("[]"), int(port)))

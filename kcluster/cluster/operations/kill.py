@@ -84,8 +84,8 @@ class KillPlan(msgspec.Struct, kw_only=True):
             partition is None or has_more or is_clean or self.until != "none"
         ):
             raise InvalidInput(
-                "--pause-followers needs --leader-of, and no other broker or wait",
-                "it kills one leader, and waits until that is back",
+                "--pause-followers needs --leader-of, and allows no other broker or wait option",
+                "it kills one leader, and waits until that broker is back",
                 f"{LEADER_EXAMPLE} --pause-followers",
             )
         check_choice("--signal", self.signal, SIGNALS, f"{EXAMPLE} --signal TERM")

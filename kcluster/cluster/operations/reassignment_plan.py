@@ -310,7 +310,7 @@ def parse_reassignment_file(content: bytes, name: str) -> dict[TopicPartition, l
         tp = TopicPartition(entry.topic, entry.partition)
         if tp in wanted:
             what = f"{name} contains {tp} twice"
-            raise InvalidInput(what, "each partition may occur once", _EXAMPLE)
+            raise InvalidInput(what, "each partition may appear only once", _EXAMPLE)
         wanted[tp] = entry.replicas
     return wanted
 

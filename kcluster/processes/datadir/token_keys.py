@@ -60,6 +60,6 @@ def _parse_file_url(url: str) -> Path:
         # Only this text reaches the user, because the process has ended when it is shown.
         raise UsageError(
             f"{SETTING}: {url} is not the URL of a file, as in file:///home/me/keys.json, and"
-            " brokers of kcluster fetch nothing from other machines"
+            " kcluster's brokers fetch nothing from other machines"
         )
     return Path(unquote(parts.path))

@@ -218,9 +218,9 @@ def container_bridge_addresses() -> list[str]:
         # The virtual machines of a Mac forward to its loopback address.
         host = "0.0.0.0" if platform.IS_LINUX else "127.0.0.1"
         raise UsageError(
-            f"{option_name('containers')}: there is no bridge of Docker or Podman on this machine",
+            f"{option_name('containers')}: there is no Docker or Podman bridge on this machine",
             "Docker is not running, or its containers are in a virtual machine (Docker Desktop) "
-            "or in a network of the user's own (rootless)",
+            "or in the user's own network (rootless)",
             f"kcluster up --no-containers --listen {host}:29092=host.docker.internal",
         )
     return addresses

@@ -537,13 +537,13 @@ class CommandHandler:
         return format_way_back_of(id, snapshot) or f"tail {self._supervisor.workdir.log_path(id)}"
 
     def _require_disk_faults_enabled(self) -> None:
-        """Raises UsageError when the disks of this cluster cannot have faults."""
+        """Raises UsageError when disk faults are disabled in this cluster."""
         if not allows_disk_faults(self._supervisor.workdir.cluster.options):
             why = f"it was started with {FAULT_INJECTION}=false"
             down = self._command_hint("down")
             up = self._command_hint("up")
             hint = f"{down}, then {up} -X {FAULT_INJECTION}=true"
-            raise UsageError("the disks of this cluster cannot have faults", why, hint)
+            raise UsageError("disk faults are disabled in this cluster", why, hint)
 
     def _start_failure_response(self, failed: StartFailed) -> c.Refused:
         """Return the response for a process that did not start, or is not ready yet."""

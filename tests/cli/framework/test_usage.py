@@ -64,7 +64,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         ("why orders-0", 3, "there is no cluster dev"),
         ("why orders", 3, "there is no cluster dev"),
         ("why orders-0 --since noon", 2, "is not a time"),
-        ("consume orders -g g -p 0", 2, "-g and -p exclude each other"),
+        ("consume orders -g g -p 0", 2, "-g and -p cannot be used together"),
         ("produce orders x --abort", 2, "--abort needs --transaction"),
         ("produce orders x --transaction t --acks 1", 2, "--transaction needs --acks all"),
         ("produce orders x --request-timeout 0", 2, "it must be at least 1ms"),

@@ -74,7 +74,7 @@ def test_grep_begins_at_the_start_and_says_how_far_it_has_looked(
         "searched 3 of 4 offsets (75%): 2 matches",
         f"not searched: {topic}-0 from offset 3",
     ]
-    assert "exclude each other" in kcluster(*command, "a", "-g", topic).stderr
+    assert "cannot be used together" in kcluster(*command, "a", "-g", topic).stderr
     assert "is empty" in kcluster(*command, "").stderr
 
 

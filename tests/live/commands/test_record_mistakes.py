@@ -218,7 +218,7 @@ def test_only_binary_input_is_told_of_the_option_for_one_record(topic: str) -> N
 def test_an_argument_without_effect_on_a_whole_file_is_refused(topic: str, words: str) -> None:
     result = produce(topic, "--whole", *words.split())
     assert result.returncode == 2
-    assert "--whole exclude each other" in result.stderr
+    assert "--whole cannot be used together" in result.stderr
 
 
 def test_the_format_json_prints_json_lines(orders: str) -> None:

@@ -51,7 +51,7 @@ def test_a_fault_counts_a_request_when_its_delay_begins(
         )
         fault.heal()
     assert (fault.hit_count, fault.is_active) == (1, False)
-    with pytest.raises(ClusterTimeout, match=r"at its end, .* triggered by 1 of 2 requests"):
+    with pytest.raises(ClusterTimeout, match=r"when it ended, .* triggered by 1 of 2 requests"):
         fault.wait(2, timeout=600)
     [fault_json] = json.loads(ok("fault", "wait", str(fault.number), "-c", "live", "-o", "json"))[
         "faults"

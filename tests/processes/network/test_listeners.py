@@ -84,7 +84,7 @@ def test_the_error_for_containers_without_a_bridge_names_an_alternative(
     listeners.apply_listener_options(cluster, Up("dev", has_containers=True))
     assert cluster.bridges == ["172.17.0.1"]
     interfaces.pop(0)
-    with pytest.raises(UsageError, match="no bridge of Docker or Podman") as raised:
+    with pytest.raises(UsageError, match="no Docker or Podman bridge") as raised:
         listeners.apply_listener_options(cluster, Up("dev"))
     assert "--no-containers --listen" in raised.value.hint
     listeners.apply_listener_options(cluster, Up("dev", has_containers=False))
