@@ -156,15 +156,23 @@ test-catalogue: $(TEST_READY) postgres-package
 
 # The tests, the signatures, the examples and the manual of an earlier release, against this package.
 # PREVIOUS is its commit; the default is 0.5.0. Its package is moved aside, so that mypy
-# can read it and nothing imports it. TESTS narrows the checks.
+# can read it and nothing imports it. TESTS narrows the checks. NEW is a commit that takes the place
+# of this package in the table of command lines, which is then the only check.
 PREVIOUS ?= 8d76b915
+NEW =
 test-previous: $(TEST_READY)
 	rm -rf build/previous && mkdir -p build/previous/package
 	git archive --output build/previous/files.tar $(PREVIOUS)
 	tar -xf build/previous/files.tar -C build/previous
 	mv build/previous/kcluster build/previous/package
-	KCLUSTER_TEST_PREVIOUS=build/previous $(PY) -m pytest -n 3 --maxschedchunk 1 -ra \
-		$(or $(TESTS),tests/compat/previous)
+ifneq ($(NEW),)
+	rm -rf build/new && mkdir -p build/new
+	git archive --output build/new/files.tar $(NEW) kcluster
+	tar -xf build/new/files.tar -C build/new
+endif
+	KCLUSTER_TEST_PREVIOUS=build/previous KCLUSTER_TEST_NEW=$(if $(NEW),build/new) \
+		$(PY) -m pytest -n 3 --maxschedchunk 1 -ra \
+		$(or $(TESTS),tests/compat/previous$(if $(NEW),/test_command_lines.py))
 
 # Each case has a cluster of its own, and mostly waits. A case of the figures also has a TUI and
 # steady clients, so fewer of them run at once.

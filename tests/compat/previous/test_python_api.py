@@ -70,13 +70,18 @@ def run_python(
     )
 
 
-def check_only_exceptions_fail(part: str, failures: dict[str, str]) -> None:
-    """`failures` has a message for each name. A test's name also stands for all its cases."""
+def exceptions_of(part: str) -> list[str]:
+    """Return the names in one of the release's tables in exceptions.toml."""
     source = (PACKAGE / "kcluster/__init__.py").read_text("utf-8")
     [version] = re.findall(r'^__version__ = "(.+)"', source, re.MULTILINE)
     tables = tomllib.loads((HERE / "exceptions.toml").read_text("utf-8"))
+    return list(tables.get(version, {}).get(part, {}))
+
+
+def check_only_exceptions_fail(exceptions: list[str], failures: dict[str, str]) -> None:
+    """`failures` has a message for each name. A test's name also stands for all its cases."""
     remaining = dict(failures)
-    for listed in tables.get(version, {}).get(part, {}):
+    for listed in exceptions:
         names = [name for name in failures if listed in (name, name.partition("[")[0])]
         for name in names:
             del remaining[name]
@@ -100,7 +105,7 @@ def test_the_tests_of_the_release_pass(part: str, tmp_path: Path) -> None:
         for outcome in case
         if outcome.tag in ("failure", "error")
     }
-    check_only_exceptions_fail(part, failures)
+    check_only_exceptions_fail(exceptions_of(part), failures)
 
 
 def type_errors(folder: Path, package: Path) -> list[tuple[str, str, str]]:
@@ -134,4 +139,4 @@ def test_mypy_accepts_the_examples_and_a_call_of_each_signature(tmp_path: Path) 
             failures[calls[int(line) - 1].rpartition("# ")[2]] = message
         elif (file, line, message) not in old_errors:
             failures[f"{file}:{line}"] = message
-    check_only_exceptions_fail("types", failures)
+    check_only_exceptions_fail(exceptions_of("types"), failures)
