@@ -38,7 +38,7 @@ RESPONSE_MS: Final = 3_000
 """How long a broker waits for a response from another broker."""
 
 SLOW_RESPONSE_FACTOR: Final = 4
-"""A request waits this many times as long as the last response has taken. A marker needs more turns
+"""A request waits this many times as long as a recent slow response took. A marker needs more turns
 of the other broker than some other requests."""
 
 SLOW_RESPONSE_MAX_MS: Final = 30_000
@@ -149,10 +149,18 @@ class InterBrokerClient:
             correlation = int.from_bytes(payload[: SIZE.size], "big")
         if correlation in self._sent_ms:
             took_ms = turn.now_ms - self._sent_ms.pop(correlation)
-            self._last_responses[received.source] = ResponseTime(took_ms, arrived_ms=turn.now_ms)
+            self._note_response_time(received.source, ResponseTime(took_ms, turn.now_ms))
         waiting = self._open.get(correlation)
         if waiting is not None and waiting.broker_id == received.source:
             self.finish_request(turn, waiting, payload)
+
+    def _note_response_time(self, broker_id: int, time: ResponseTime) -> None:
+        """Remember how long a response took. A much quicker response does not replace a recent slow
+        one, because only the requests for partitions with a slow follower may be slow."""
+        last = self._last_responses.get(broker_id, time)
+        is_outdated = time.arrived_ms - last.arrived_ms >= SLOW_RESPONSE_MAX_MS
+        if is_outdated or 2 * time.took_ms >= last.took_ms:
+            self._last_responses[broker_id] = time
 
     def on_overdue(self, turn: Turn, open_request: OpenBusRequest) -> None:
         """End a request without a response, unless its broker is known to be slow."""

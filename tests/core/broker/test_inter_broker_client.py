@@ -139,7 +139,7 @@ def test_a_broker_that_stood_still_does_not_serve_what_arrived_meanwhile() -> No
     assert responses == []
 
 
-def test_a_broker_waits_longer_after_a_late_response_until_one_is_quick() -> None:
+def test_a_broker_waits_longer_after_a_late_response_although_others_are_quick() -> None:
     harness = BrokerHarness(2)
     responses = []
     for _ in range(2):
@@ -150,8 +150,9 @@ def test_a_broker_waits_longer_after_a_late_response_until_one_is_quick() -> Non
     send(harness, DescribeClusterRequest(), responses)
     harness.deliver()
     send(harness, DescribeClusterRequest(), responses)
-    harness.wait(RESPONSE_MS, deliver=False)
-    assert responses[3:] == [None]
+    harness.wait(RESPONSE_MS + 1000, deliver=False)
+    harness.deliver()
+    assert [type(response) for response in responses[2:]] == [DescribeClusterResponse] * 2
 
 
 @pytest.mark.parametrize("is_fenced", [False, True])
