@@ -64,6 +64,18 @@ def test_markers_and_deleted_records_do_not_count(
     assert chosen_topic(cluster) == topic
 
 
+def test_a_power_loss_hits_the_other_topic_as_it_would_hit_the_users(cluster: Cluster) -> None:
+    cluster.topic("load", num_partitions=1, replication_factor=1).send(FOREIGN)
+    options = ["--leader-of", "load-0", "--check", "--restart-after", "1s", "--power-loss"]
+    result = kcluster("kill-broker", "-c", cluster.name, *options)
+    assert result.returncode == 11, result.stdout + result.stderr
+    replicas = {
+        partition.topic: [replica.broker for replica in partition.replicas]
+        for partition in cluster.status().partitions
+    }
+    assert replicas["kcluster-load"] == replicas["load"]
+
+
 def test_the_other_topic_may_be_a_users_too(cluster: Cluster) -> None:
     for name in ("load", "kcluster-load"):
         cluster.topic(name).send(FOREIGN)

@@ -52,6 +52,8 @@ def choose_topic(task: LoadTask, *, waits_for_leaders: bool = True) -> TopicChos
             advice = f"to keep them apart, use --topic {OTHER_TOPICS[0]}"
             return TopicChosen(plan.topic, f"{foreign}, and this load adds its own; {advice}")
         for name in OTHER_TOPICS:
+            # A fault has to hit the substitute as it would have hit the user's topic.
+            LoadTopic(name).create_if_missing(admin, plan, like=plan.topic)
             if not _has_foreign_records(admin, replace(plan, topic=name), waits_for_leaders):
                 return TopicChosen(name, f"{foreign}, so topic {name} takes its place")
     why = f"{foreign}, and so have {OTHER_TOPICS[0]} to {OTHER_TOPICS[-1]}"
