@@ -526,3 +526,10 @@ def test_a_program_that_exits_at_its_probe_is_not_stuck(app, reaction, code):
     without_probe = {"lifetimes": [idle, finishes({"out": results()})]}
     app.tries["hold-one"] = iter([{"lifetimes": [[*idle, *reaction]]}, without_probe])
     assert app.report("--trial", "hold-one", "--strict")[0] == code
+
+
+def test_an_exit_at_a_probe_does_not_excuse_a_later_hang_without_results(app):
+    exits = {"lifetimes": [[At(1, results={"out": results()}), At(90, exits=1)]]}
+    hangs = {"lifetimes": [[], finishes({"out": results()})]}
+    app.tries["hold-one"] = iter([exits, hangs])
+    assert app.report("--trial", "hold-one", "--strict")[0] == 11

@@ -160,8 +160,8 @@ def _assess_results(
         if remainder := _describe_remainder(differences):
             text += f"; {remainder[1]}"
         return _Assessment(Obstacle.NO_REFERENCE, text, accounts)
-    if not history.may_be_idle:
-        differences += _stall(progress, comparison, has_loss=bool(find_loss(differences)))
+    has_loss = bool(find_loss(differences))
+    differences += _stall(progress, comparison, has_loss=has_loss, may_be_idle=history.may_be_idle)
     if unproved := comparison.outputs_missing_without_faults(accounts):
         names = [output.name for output in unproved]
         differences = [found for found in differences if found.output not in names]
@@ -223,13 +223,15 @@ def _hint_to_ignore(difference: ResultDifference) -> str:
 
 
 def _stall(
-    progress: Progress, comparison: RunComparison, *, has_loss: bool
+    progress: Progress, comparison: RunComparison, *, has_loss: bool, may_be_idle: bool
 ) -> list[ResultDifference]:
     """Return the finding `stuck` if the program has finished only after it was restarted."""
     stop = progress.stop
     if stop is None:
         return []
-    if stop.is_stalled or (not has_loss and find_loss(comparison.differences(stop.results))):
+    lacked_results = find_loss(comparison.differences(stop.results)) is not None
+    was_idle = may_be_idle and not lacked_results
+    if (stop.is_stalled and not was_idle) or (lacked_results and not has_loss):
         return [ResultDifference(FindingKind.STUCK, "", 0, stop.printed)]
     return []
 
