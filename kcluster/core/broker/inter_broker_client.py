@@ -83,7 +83,7 @@ class InterBrokerClient:
         self._sent_ms: dict[int, int] = {}
         """When the last requests that have no response were sent, by correlation id."""
         self._last_responses: dict[int, ResponseTime] = {}
-        """The time of the last response of each broker, by broker id."""
+        """The time of a recent response of each broker; see `_note_response_time`."""
         self._next_number = state.first_number
 
     def send(

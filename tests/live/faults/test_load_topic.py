@@ -64,16 +64,27 @@ def test_markers_and_deleted_records_do_not_count(
     assert chosen_topic(cluster) == topic
 
 
-def test_a_power_loss_hits_the_other_topic_as_it_would_hit_the_users(cluster: Cluster) -> None:
+def test_the_other_topic_has_the_replicas_of_the_users_topic(cluster: Cluster) -> None:
     cluster.topic("load", num_partitions=1, replication_factor=1).send(FOREIGN)
-    options = ["--leader-of", "load-0", "--check", "--restart-after", "1s", "--power-loss"]
+    options = ["--leader-of", "load-0", "--check", "--restart-after", "1s"]
     result = kcluster("kill-broker", "-c", cluster.name, *options)
-    assert result.returncode == 11, result.stdout + result.stderr
+    assert result.returncode == 0, result.stdout + result.stderr
     replicas = {
         partition.topic: [replica.broker for replica in partition.replicas]
         for partition in cluster.status().partitions
     }
     assert replicas["kcluster-load"] == replicas["load"]
+
+
+def test_a_warning_says_when_the_other_topic_no_longer_matches(cluster: Cluster) -> None:
+    cluster.topic("load", num_partitions=1, replication_factor=1).send(FOREIGN)
+    task = LoadTask(LoadPlan(), "", cluster.name, avoids_foreign_topic=True)
+    assert choose_topic(task).warning.endswith("takes its place")
+    with cluster.admin() as admin:
+        admin.alter_configs("load", {"flush.messages": 1})
+        assert choose_topic(task).warning.endswith("delete topic kcluster-load")
+        admin.delete_topics("kcluster-load")
+    assert choose_topic(task).warning.endswith("takes its place")
 
 
 def test_the_other_topic_may_be_a_users_too(cluster: Cluster) -> None:

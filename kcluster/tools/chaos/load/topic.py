@@ -85,8 +85,7 @@ class LoadTopic:
         try:
             # Brokers refuse an assignment in which all replicas of a partition are down.
             if originals and all(original.leader != NO_LEADER for original in originals):
-                values = {config.name: str(config.value) for config in admin.configs(like)}
-                configs |= {name: values[name] for name in DURABILITY_CONFIGS}
+                configs |= LoadTopic(like).durability_configs(admin)
                 assignments = [original.replicas for original in originals]
                 new_topic = NewTopic(self.name, configs=configs, assignments=assignments)
             admin.create_topics([new_topic])
@@ -97,6 +96,11 @@ class LoadTopic:
                 hint = "kcluster status" if has_timed_out else "kcluster load --help"
                 raise UsageError(what, error.with_code, hint) from None
         return len(new_topic.assignments) or plan.partitions
+
+    def durability_configs(self, admin: Admin) -> dict[str, str]:
+        """Return the values of the `DURABILITY_CONFIGS`. Raises ApiError."""
+        configs = admin.do(ops.configs(self.name), METADATA_MS)
+        return {each.name: str(each.value) for each in configs if each.name in DURABILITY_CONFIGS}
 
     def end_offsets_when_ready(self, admin: Admin, partitions: int) -> list[int]:
         """Wait until each partition has a leader, and return their high watermarks. Raises

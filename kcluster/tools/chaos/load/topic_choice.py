@@ -55,9 +55,27 @@ def choose_topic(task: LoadTask, *, waits_for_leaders: bool = True) -> TopicChos
             # A fault has to hit the substitute as it would have hit the user's topic.
             LoadTopic(name).create_if_missing(admin, plan, like=plan.topic)
             if not _has_foreign_records(admin, replace(plan, topic=name), waits_for_leaders):
-                return TopicChosen(name, f"{foreign}, so topic {name} takes its place")
+                warning = f"{foreign}, so topic {name} takes its place"
+                if not _has_same_durability(admin, LoadTopic(name), LoadTopic(plan.topic)):
+                    warning += (
+                        f"; it has other replicas or configs, so the result does not apply to topic"
+                        f" {plan.topic}; to have it created again, delete topic {name}"
+                    )
+                return TopicChosen(name, warning)
     why = f"{foreign}, and so have {OTHER_TOPICS[0]} to {OTHER_TOPICS[-1]}"
     raise UsageError("there is no topic for the load", why, "kcluster load --topic NAME")
+
+
+def _has_same_durability(admin: Admin, first: LoadTopic, second: LoadTopic) -> bool:
+    """Whether two topics are known to have the same replicas and durability configs."""
+    first_replicas = [set(state.replicas) for state in first.partition_states(admin)]
+    second_replicas = [set(state.replicas) for state in second.partition_states(admin)]
+    if first_replicas != second_replicas:
+        return False
+    try:
+        return first.durability_configs(admin) == second.durability_configs(admin)
+    except KclusterError:
+        return False
 
 
 def _has_foreign_records(admin: Admin, plan: LoadPlan, waits_for_leaders: bool) -> bool:
