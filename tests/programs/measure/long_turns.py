@@ -49,6 +49,7 @@ NOT_MEASURED = {
     r"Sasl.*|PasswordCheckJob": "They concern one user, and a thread checks the password.",
     r"StartupWaitTimer": "It holds the same elections as the last heartbeat of a start.",
     r"ShutdownOverdue": "It closes the logs as Stop does.",
+    r"ConfirmationOverdue": "It ends the wait after a stall, as a HeartbeatReply does.",
     r"serve": "It serves one request of a transactional producer again.",
     r"CallDue": "Each function that it calls counts as a timer.",
 }
