@@ -226,4 +226,4 @@ def test_the_files_that_guard_data_exist():
     listing = Path(mutation.__file__).with_name("data_guards.txt")
     paths = [line for line in listing.read_text().splitlines() if line and line[0] != "#"]
     assert paths
-    assert [path for path in paths if not (listing.parents[2] / path).exists()] == []
+    assert [path for path in paths if not (listing.parents[3] / path).exists()] == []
