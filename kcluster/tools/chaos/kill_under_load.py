@@ -27,9 +27,9 @@ from kcluster.supervisor_client.cluster_file import ClusterFile
 from kcluster.supervisor_client.process_commands import process_names
 from kcluster.tools.chaos.load.load import BROKEN_SETTLE_S, CheckedLoad, LoadPlan
 from kcluster.tools.chaos.load.plan import LoadTask
-from kcluster.tools.chaos.load.topic_choice import choose_topic
+from kcluster.tools.chaos.load.topic_choice import OTHER_TOPICS, NoSubstituteTopic, choose_topic
 from kcluster.tools.chaos.recovery_outlook import RecoveryOutlook, foresee_recovery
-from kcluster.tools.chaos.reports.report import LoadReport
+from kcluster.tools.chaos.reports.report import LoadReport, make_empty_report
 
 LOAD: Final = LoadPlan(duration_s=None)
 
@@ -85,8 +85,16 @@ class KillCheck:
 
     def run(self, kill: Callable[[], KillResult]) -> tuple[KillResult, LoadReport]:
         """Call `kill`, which kills brokers as planned, while a load writes and reads records.
-        Return its result and the load's report. Raises UsageError if the load cannot begin."""
-        load = self._create_load()
+        Return its result and the load's report. Raises UsageError if the load cannot begin.
+
+        A user's records in the load's topic never prevent the kill. If no other topic can take its
+        place, nothing is written, and the report is incomplete."""
+        try:
+            load = self._create_load()
+        except NoSubstituteTopic as error:
+            plan = replace(LOAD, topic=OTHER_TOPICS[0])
+            note = f"the check wrote nothing, because {error.what}: {error.why}"
+            return kill(), make_empty_report(plan, self._task.cluster, note)
         self._load = load
         self._read_outlook()
         if self._outlook.unwritable:

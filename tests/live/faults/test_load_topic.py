@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 
 import pytest
@@ -74,6 +75,23 @@ def test_the_other_topic_has_the_replicas_of_the_users_topic(cluster: Cluster) -
         for partition in cluster.status().partitions
     }
     assert replicas["kcluster-load"] == replicas["load"]
+
+
+def test_the_kill_goes_ahead_unchecked_if_the_other_topic_cannot_be_created(
+    cluster: Cluster,
+) -> None:
+    cluster.topic("load", num_partitions=1, replication_factor=2).send(FOREIGN)
+    [partition] = cluster.status().partitions
+    [follower] = set(partition.isr) - {partition.leader}
+    cluster.kill(controller=True)
+    result = kcluster("kill-broker", "-c", cluster.name, str(follower), "--check", "-o", "json")
+    assert result.returncode == 10, result.stdout + result.stderr
+    printed = json.loads(result.stdout)
+    assert [kill["ids"] for kill in printed["kills"]] == [[follower]]
+    assert (printed["check"]["verdict"], printed["check"]["sent"]) == ("incomplete", 0)
+    assert "kcluster-load cannot be created" in printed["check"]["notes"][0]
+    cluster.repair()
+    assert [record.value for record in cluster.topic("load").records()] == [FOREIGN]
 
 
 def test_a_warning_says_when_the_other_topic_no_longer_matches(cluster: Cluster) -> None:

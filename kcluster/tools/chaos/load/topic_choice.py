@@ -36,9 +36,14 @@ FETCHES_MAX: Final = 20
 """How many fetches look for a record at one end of a log, where there may be only markers."""
 
 
+class NoSubstituteTopic(UsageError):
+    """The topic of a load has a user's records, and no other topic can take its place."""
+
+
 def choose_topic(task: LoadTask, *, waits_for_leaders: bool = True) -> TopicChosen:
-    """Return the topic to which a load writes. Raises UsageError if no topic can be used. Without
-    `waits_for_leaders`, a partition that has no leader now is not examined."""
+    """Return the topic to which a load writes. Raises UsageError, or its subclass
+    NoSubstituteTopic, if no topic can be used. Without `waits_for_leaders`, a partition that has no
+    leader now is not examined."""
     plan = task.plan
     if plan.topic != DEFAULT_TOPIC:
         return TopicChosen(plan.topic)  # The user has chosen this topic.
@@ -52,8 +57,12 @@ def choose_topic(task: LoadTask, *, waits_for_leaders: bool = True) -> TopicChos
             advice = f"to keep them apart, use --topic {OTHER_TOPICS[0]}"
             return TopicChosen(plan.topic, f"{foreign}, and this load adds its own; {advice}")
         for name in OTHER_TOPICS:
-            # A fault has to hit the substitute as it would have hit the user's topic.
-            LoadTopic(name).create_if_missing(admin, plan, like=plan.topic)
+            try:
+                # A fault has to hit the substitute as it would have hit the user's topic.
+                LoadTopic(name).create_if_missing(admin, plan, like=plan.topic)
+            except UsageError as error:
+                what = f"{foreign}, and {error.what}"
+                raise NoSubstituteTopic(what, error.why, error.hint) from None
             if not _has_foreign_records(admin, replace(plan, topic=name), waits_for_leaders):
                 warning = f"{foreign}, so topic {name} takes its place"
                 if not _has_same_durability(admin, LoadTopic(name), LoadTopic(plan.topic)):
@@ -62,8 +71,8 @@ def choose_topic(task: LoadTask, *, waits_for_leaders: bool = True) -> TopicChos
                         f" {plan.topic}; to have it created again, delete topic {name}"
                     )
                 return TopicChosen(name, warning)
-    why = f"{foreign}, and so have {OTHER_TOPICS[0]} to {OTHER_TOPICS[-1]}"
-    raise UsageError("there is no topic for the load", why, "kcluster load --topic NAME")
+    what = f"{foreign}, and so have {OTHER_TOPICS[0]} to {OTHER_TOPICS[-1]}"
+    raise NoSubstituteTopic(what, "the load needs a topic of its own", "kcluster load --topic NAME")
 
 
 def _has_same_durability(admin: Admin, first: LoadTopic, second: LoadTopic) -> bool:

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from kcluster.basics.wording import pluralize
 from kcluster.guarantee_checks.anomalies import JEPSEN
 from kcluster.observe.topic_impact import TopicImpact
+from kcluster.tools.chaos.load.plan import LoadPlan
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
 from kcluster.tools.chaos.load.service_gaps import OutageSummary
 from kcluster.tools.chaos.load.status_files import LoadVerdict
@@ -273,6 +274,29 @@ def with_fault_count(
     if report.verdict == "ok" and count < min_faults:
         report = replace(report, verdict="untested")
     return replace(report, faults_struck=count, min_faults=min_faults, has_program=has_program)
+
+
+def make_empty_report(plan: LoadPlan, cluster: str, note: str) -> LoadReport:
+    """Return the report of a load that could not begin, whose verdict is incomplete. `note` gives
+    the reason."""
+    settings = LoadSettings(
+        cluster=cluster,
+        topic=plan.topic,
+        run="",
+        acks=plan.acks,
+        is_idempotent=plan.is_idempotent,
+        producers=0,
+        readers=0,
+        group=None,
+        rate=plan.rate,
+        value_bytes=plan.size,
+        partitions=plan.partitions,
+        seconds=0.0,
+    )
+    metrics = LoadMetrics(plan.partitions)
+    return make_report(
+        settings, metrics, CheckResult(), replicas=[], notes=[note], repeated=0, is_settled=False
+    )
 
 
 def make_report(
