@@ -155,10 +155,10 @@ test-catalogue: $(TEST_READY) postgres-package
 	$(PY) -m pytest -n 4 --maxschedchunk 1 tests/live/trials/test_table_services.py
 
 # The tests, the signatures, the examples and the manual of an earlier release, against this package.
-# PREVIOUS is its commit; the default is 0.5.0. Its package is moved aside, so that mypy
+# PREVIOUS is its commit; the default is 0.6.0. Its package is moved aside, so that mypy
 # can read it and nothing imports it. TESTS narrows the checks. NEW is a commit that takes the place
 # of this package in the table of command lines, which is then the only check.
-PREVIOUS ?= 8d76b915
+PREVIOUS ?= cba11bf8
 NEW =
 test-previous: $(TEST_READY)
 	rm -rf build/previous && mkdir -p build/previous/package
