@@ -148,8 +148,9 @@ def load(
         why = "otherwise a committed transaction could lack records, or have them twice"
         raise InvalidInput(what, why, "kcluster load --transactions")
     if share and group is not None:
+        what = "--share and --group cannot be used together"
         why = "the load makes a share group of its own, because it has to know all members"
-        raise InvalidInput("--share and --group exclude each other", why, "kcluster load --share")
+        raise InvalidInput(what, why, "kcluster load --share")
     if (share or group is not None) and not plan.readers:
         name = "--share" if share else "--group"
         raise InvalidInput(f"{name} needs readers", "--readers is 0", "--readers 2")

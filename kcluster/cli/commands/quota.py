@@ -187,7 +187,7 @@ def _parse_entity(
     client_id: str | None, user: str | None, default: bool, default_user: bool, example: str
 ) -> Entity:
     if (default and client_id is not None) or (default_user and user is not None):
-        why = "--client-id and --default exclude each other, as do --user and --default-user"
+        why = "--client-id cannot be used with --default, nor --user with --default-user"
         raise InvalidInput("the client or user is not clear", why, example)
     if "" in (client_id, user):
         raise InvalidInput("the client or user is not clear", "a name is empty", example)

@@ -181,7 +181,7 @@ def _refuse_mixed_options(fields: dict[str, Any], others: dict[str, Any]) -> Non
     first = names_of_set_options(fields)
     second = names_of_set_options(others)
     if first and second:
-        what = f"{first[0]} and {second[0]} exclude each other"
+        what = f"{first[0]} and {second[0]} cannot be used together"
         raise InvalidInput(what, "they belong to different kinds of runs", "kcluster sim --help")
 
 

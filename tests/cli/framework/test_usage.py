@@ -76,7 +76,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         ("load", 3, "there is no cluster dev"),
         ("load -g g --readers 0", 2, "--group needs readers"),
         ("load --share --readers 0", 2, "--share needs readers"),
-        ("load --share -g g", 2, "--share and --group exclude each other"),
+        ("load --share -g g", 2, "--share and --group cannot be used together"),
         ("load --duration soon", 2, "try: kcluster load --duration 5s"),
         ("load --duration=soon -q", 2, "try: kcluster load --duration 5s -q"),
         ("topic config orders -X a", 2, "try: kcluster topic config orders -X a=VALUE"),
