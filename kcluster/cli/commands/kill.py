@@ -222,7 +222,8 @@ def kill_broker(
             result = kill()
         impact = None
         if impact_watch is not None and result.timelines:
-            impact = impact_watch.examine(own_topics=[] if report is None else [report.load.topic])
+            own_topics = [report.load.topic] if report is not None and report.has_begun else []
+            impact = impact_watch.examine(own_topics=own_topics)
         if report is not None:
             report = store_report(replace(report, other_topics=impact), cluster, command)
         printer.print_report(result, report, impact)

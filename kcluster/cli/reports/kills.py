@@ -104,8 +104,10 @@ class KillPrinter:
         verdict = kill_verdict(report, self._count_kills(result), result.failure)
         output.print_marked_line(mark, verdict)
         if impact is not None:
-            print_impact(impact, has_own_topic=True)
+            print_impact(impact, has_own_topic=report.has_begun)
         self._print_cluster(result)
+        if not report.has_begun:
+            return
         if self._format is Format.WIDE:
             self._print_count(result)
             _print_stage_times(result)

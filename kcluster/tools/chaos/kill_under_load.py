@@ -79,6 +79,7 @@ class KillCheck:
         self._step_timeout_ms = plan.step_timeout_ms(cluster_file)
         self._timeout_ms = recovery_timeout_ms(plan)
         self._topic = LOAD.topic
+        self._topic_warning = ""
         self._deadline_s = 0.0
         self._victims: set[int] = set()
         self._image: ClusterImage | None = None
@@ -93,8 +94,8 @@ class KillCheck:
             load = self._create_load()
         except NoSubstituteTopic as error:
             plan = replace(LOAD, topic=OTHER_TOPICS[0])
-            note = f"the check wrote nothing, because {error.what}: {error.why}"
-            return kill(), make_empty_report(plan, self._task.cluster, note)
+            self._on_note(f"{error.what}: {error.why}; try: {error.hint}")
+            return kill(), make_empty_report(plan, self._task.cluster, reason=error.what)
         self._load = load
         self._read_outlook()
         if self._outlook.unwritable:
@@ -122,6 +123,8 @@ class KillCheck:
             load.limit_waits(max(round(self._deadline_s - clock.monotonic()), BROKEN_SETTLE_S))
         load.stop_and_drain(self._outlook.down_brokers)
         report = load.check_and_report()
+        if self._topic_warning:
+            report.notes.append(self._topic_warning)
         update_error(self._connections, self._plan, result)
         return result, report
 
@@ -129,8 +132,7 @@ class KillCheck:
         self._read_outlook()
         chosen = choose_topic(self._task, waits_for_leaders=not self._outlook.unwritable)
         self._topic = chosen.topic
-        if chosen.warning:
-            self._on_note(chosen.warning)
+        self._topic_warning = chosen.warning
         self._on_note(f"the check writes and reads only its own topic, {chosen.topic}")
         plan = replace(LOAD, topic=chosen.topic)
         return CheckedLoad(plan, self._task.cluster, self._task.command)

@@ -68,8 +68,9 @@ def test_markers_and_deleted_records_do_not_count(
 def test_the_other_topic_has_the_replicas_of_the_users_topic(cluster: Cluster) -> None:
     cluster.topic("load", num_partitions=1, replication_factor=1).send(FOREIGN)
     options = ["--leader-of", "load-0", "--check", "--restart-after", "1s"]
-    result = kcluster("kill-broker", "-c", cluster.name, *options)
+    result = kcluster("kill-broker", "-c", cluster.name, *options, "-o", "json")
     assert result.returncode == 0, result.stdout + result.stderr
+    assert json.loads(result.stdout)["check"]["notes"][-1].endswith("takes its place")
     replicas = {
         partition.topic: [replica.broker for replica in partition.replicas]
         for partition in cluster.status().partitions

@@ -67,11 +67,11 @@ def choose_topic(task: LoadTask, *, waits_for_leaders: bool = True) -> TopicChos
                 warning = f"{foreign}, so topic {name} takes its place"
                 if not _has_same_durability(admin, LoadTopic(name), LoadTopic(plan.topic)):
                     warning += (
-                        f"; it has other replicas or configs, so the result does not apply to topic"
-                        f" {plan.topic}; to have it created again, delete topic {name}"
+                        f"; their replicas or configs differ, so the result may not apply to topic"
+                        f" {plan.topic}; to have the substitute created again, delete topic {name}"
                     )
                 return TopicChosen(name, warning)
-    what = f"{foreign}, and so have {OTHER_TOPICS[0]} to {OTHER_TOPICS[-1]}"
+    what = f"{foreign}, as do the topics {OTHER_TOPICS[0]} to {OTHER_TOPICS[-1]}"
     raise NoSubstituteTopic(what, "the load needs a topic of its own", "kcluster load --topic NAME")
 
 

@@ -227,6 +227,11 @@ class LoadReport(msgspec.Struct, frozen=True, kw_only=True):
     changes the verdict."""
 
     @property
+    def has_begun(self) -> bool:
+        """False for the result of `make_empty_report`."""
+        return self.load.producers > 0
+
+    @property
     def has_too_few_faults(self) -> bool:
         return (self.faults_struck or 0) < self.min_faults
 
@@ -276,9 +281,9 @@ def with_fault_count(
     return replace(report, faults_struck=count, min_faults=min_faults, has_program=has_program)
 
 
-def make_empty_report(plan: LoadPlan, cluster: str, note: str) -> LoadReport:
-    """Return the report of a load that could not begin, whose verdict is incomplete. `note` gives
-    the reason."""
+def make_empty_report(plan: LoadPlan, cluster: str, reason: str) -> LoadReport:
+    """Return the report of a load that could not begin. Its verdict is incomplete, and its only
+    note is `reason`."""
     settings = LoadSettings(
         cluster=cluster,
         topic=plan.topic,
@@ -295,7 +300,7 @@ def make_empty_report(plan: LoadPlan, cluster: str, note: str) -> LoadReport:
     )
     metrics = LoadMetrics(plan.partitions)
     return make_report(
-        settings, metrics, CheckResult(), replicas=[], notes=[note], repeated=0, is_settled=False
+        settings, metrics, CheckResult(), replicas=[], notes=[reason], repeated=0, is_settled=False
     )
 
 

@@ -140,6 +140,8 @@ def replicas_read_note(report: LoadReport) -> str:
 def kill_verdict(report: LoadReport, kills: str, failure: str = "") -> str:
     """Return the line with which the report of `kill-broker --check` begins. `kills` counts them,
     as in "3 kills". `failure` is `KillResult.failure`."""
+    if not report.has_begun:
+        return f"incomplete: nothing was checked, because {report.notes[0]}"
     count = pluralize(report.acknowledged, "record")
     topic = f"topic {report.load.topic}"
     records = f"{count} in {topic} through {kills}"
