@@ -8,7 +8,7 @@ from functools import partial
 
 import typer
 
-from kcluster.basics.wording import duration_text
+from kcluster.basics.wording import duration_text, pluralize
 from kcluster.cli.framework import output
 from kcluster.cli.framework.broker_selectors import all_broker_ids
 from kcluster.cli.framework.options import (
@@ -65,7 +65,8 @@ def restart(
             elif warning := control.run_command(c.Restart(broker_ids, timeout_ms)).warning:
                 output.warning(warning)
         total_ms = round((time.monotonic() - begun) * 1000, 1)
-    view = partial(output.success, f"{len(steps)} broker(s) restarted in {duration_text(total_ms)}")
+    summary = f"{pluralize(len(steps), 'broker')} restarted in {duration_text(total_ms)}"
+    view = partial(output.success, summary)
     display(output_format, view, rolling=rolling, ms=total_ms, brokers=steps)
 
 
