@@ -9,11 +9,17 @@ import psutil
 import pytest
 
 from kcluster import Cluster
+from kcluster.world import platform
 from tests.support.commands import kcluster
 from tests.support.live.freezing import frozen, own_file_system
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.extended, pytest.mark.timeout(120)]
+
+pauses_each_thread = pytest.mark.skipif(
+    not platform.IS_LINUX,
+    reason="macOS suspends all threads at once, which its imitation on Linux cannot do",
+)
 
 
 def leader_of(cluster):
@@ -51,6 +57,7 @@ def blocked(cluster):
         yield leader, process, freeze.close
 
 
+@pauses_each_thread
 def test_a_paused_broker_is_fenced_within_a_session_and_can_be_resumed(cluster, blocked):
     leader, process, thaw = blocked
     cluster.pause(leader)
@@ -63,6 +70,7 @@ def test_a_paused_broker_is_fenced_within_a_session_and_can_be_resumed(cluster, 
     assert process.status() != psutil.STATUS_STOPPED
 
 
+@pauses_each_thread
 def test_a_snapshot_is_refused_and_leaves_each_process_as_it_was(cluster, blocked):
     leader, process, thaw = blocked
     cluster.pause(leader)

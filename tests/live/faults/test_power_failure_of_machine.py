@@ -10,7 +10,6 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -19,6 +18,7 @@ import pytest
 
 from kcluster.basics import interpreter
 from kcluster.supervisor_client.cluster_file import lock_holder_pid
+from kcluster.world import platform
 from tests.support.commands import kcluster
 from tests.support.live import synced_files
 from tests.support.live.command_line import ok
@@ -29,7 +29,7 @@ pytestmark = [
     pytest.mark.live,
     pytest.mark.extended,
     pytest.mark.timeout(600),
-    pytest.mark.skipif(sys.platform != "linux", reason="macOS syncs with fcntl"),
+    pytest.mark.skipif(not platform.IS_LINUX, reason="macOS syncs with fcntl"),
 ]
 
 SECURE = ("--tls", "--auth", "scram", "--schema-registry")
