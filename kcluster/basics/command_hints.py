@@ -36,8 +36,6 @@ class CommandInfo(NamedTuple):
     """Whether it has subcommands, as in `topic create`."""
     aliased: tuple[str, ...] = ()
     """The subcommands that have an alias in `_VERB_ALIASES`."""
-    is_hidden: bool = False
-    """Whether help and completion leave it out."""
 
 
 _BY_NAME = ("-c",)
@@ -68,7 +66,6 @@ SECTIONS = {
         "produce": CommandInfo(_WITH_REGISTRY),
         "consume": CommandInfo(_WITH_REGISTRY),
         "group": CommandInfo(_ANY_KAFKA, is_group=True, aliased=("ls", "delete")),
-        "groups": CommandInfo(_ANY_KAFKA, module="group_ls_alias", is_hidden=True),
         "transaction": CommandInfo(_ANY_KAFKA, is_group=True, aliased=("ls",)),
         "schema": CommandInfo(_WITH_REGISTRY, is_group=True, aliased=("ls", "delete")),
         "copy": CommandInfo(_BY_NAME),

@@ -11,7 +11,6 @@ import msgspec
 
 from kcluster.basics.command_hints import variables_for_cluster
 from kcluster.cluster.cluster import Cluster
-from kcluster.cluster.project.start_options import ClusterOrigin
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.supervisor_client.client_settings import stale_env_variables
 from kcluster.supervisor_client.cluster_file import lock_holder_pid, read_cluster
@@ -80,14 +79,11 @@ def program_environment(
     """Return the environment of this process, with the variables that lead a program to the
     cluster. `names` are the values of `--env`, and `scenario` is that of `chaos run`. Raises
     InvalidInput if one of the names is invalid."""
-    origin = ClusterOrigin.load(cluster.directory)
     is_ephemeral = is_ephemeral_cluster(cluster.directory)
     run = InheritedRun(
         directory=str(cluster.directory) if is_ephemeral else None,
         lasting_directory=None if is_ephemeral else str(cluster.directory),
         scenario=scenario,
-        topics=origin.topics,
-        schemas=origin.schemas,
     )
     stale = stale_env_variables(os.environ)
     return (

@@ -26,9 +26,7 @@ from kcluster.core.metadata.image import (
     ClusterImage,
 )
 from kcluster.core.metadata.records import PartitionChanged
-from kcluster.errors import UsageError
 from kcluster.observe.diagnosis.problems import with_health
-from kcluster.observe.diagnosis.texts import restart_hint
 from kcluster.observe.hanging import HangingTransactions
 from kcluster.observe.held_back import (
     TransactionsByProducer,
@@ -146,18 +144,10 @@ def build_snapshot(
 
     `reports` has an entry for each broker that has ever responded, and `silent_ids` are those of
     them that run but no longer respond. `partitions` is the cache of the last snapshot, which saves
-    work. Raises UsageError when an older version of kcluster has started the cluster: its
-    coordinator has another id.
+    work.
     """
     brokers = {info.state.id: info for info in description.processes}
-    coordinator = brokers.pop(COORDINATOR, None)
-    if coordinator is None:
-        name = description.name
-        raise UsageError(
-            f"cluster {name} was started by an older version of kcluster",
-            "this version can stop it and use its data, but not show its state",
-            restart_hint(name),
-        )
+    coordinator = brokers.pop(COORDINATOR)
     now_ms = clock.time_ns() // 1_000_000
     partitions = partitions or PartitionStatusCache()
     if image is not None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 import time
 from collections.abc import Iterator
 from contextlib import closing
@@ -25,7 +24,6 @@ from kcluster.processes.network.listeners import (
     listener_ports,
 )
 from kcluster.processes.network.ports import PortReservations
-from kcluster.processes.network.socket_directory import find_legacy_sockets
 from kcluster.supervisor_client.cluster_file import (
     ClusterFile,
     await_cluster_file,
@@ -66,11 +64,6 @@ def check_cluster(name: str) -> Iterator[DoctorFinding]:
         yield from _check_stopped_cluster(name, directory, stored)
     if stored is not None and stored.security.has_tls and pid is not None:
         yield from _check_certificate(name, security_dir(directory))
-    if stale_sockets := find_legacy_sockets():
-        text = f"{len(stale_sockets)} socket directories of supervisors that have exited"
-        yield DoctorFinding(
-            "leftovers", WARNING, text, f"rm -r {shlex.join(map(str, stale_sockets))}"
-        )
 
 
 def _check_certificate(name: str, directory: Path) -> Iterator[DoctorFinding]:

@@ -241,15 +241,7 @@ def lock_holder_pid(directory: Path) -> int | None:
     its pid, or None if there is no supervisor."""
     if (holder := _pid_in_lock_file(directory)) is not None:
         return holder
-    pid = recorded_supervisor_pid(directory)
-    if platform.is_directory_claimed(directory):
-        return pid
-    if not pid:
-        return None
-    # The supervisor of an earlier release makes no claim, but it has the directory open.
-    from kcluster.world import process_table  # noqa: PLC0415 - rarely needed
-
-    return pid if process_table.has_file_open(pid, directory) else None
+    return recorded_supervisor_pid(directory) if platform.is_directory_claimed(directory) else None
 
 
 def server_pid(data_dir: Path) -> int | None:

@@ -159,17 +159,9 @@ class ControlClient(ZmqClient):
         vars(self).pop("_socket", None)
 
     def describe(self, *, waits_for_packages: bool = False) -> c.Description:
-        """The state of the cluster.
-
-        An older release may have started it. The coordinator of such a cluster has the id 0 and
-        understands no request of this release, so it is left out."""
+        """Return the state of the cluster."""
         response = self._request(c.Describe(waits_for_packages), RESPONSE_MS)
         assert isinstance(response, c.Description)
-        response.processes[:] = [
-            info
-            for info in response.processes
-            if info.state.id == COORDINATOR or info.state.id >= response.first_id
-        ]
         return response
 
     def process_states(self) -> list[bus.ProcessState]:

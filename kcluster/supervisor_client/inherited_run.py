@@ -27,9 +27,6 @@ class InheritedRun(msgspec.Struct, frozen=True, kw_only=True):
     because that plugin resets whatever `directory` names."""
     scenario: str = ""
     """The scenario of `chaos run`."""
-    topics: list[tuple[str, int, int]] = []
-    schemas: str = ""
-    """Only the pytest plugin of an earlier release reads `topics` and `schemas`."""
 
     @property
     def cluster_directory(self) -> Path:

@@ -74,7 +74,7 @@ def test_a_killed_leader_is_replaced_and_comes_back(cluster: Cluster) -> None:
     with pytest.raises(ClusterTimeout) as timed_out:
         cluster.wait_for_isr("orders", timeout=0)
     assert f"without [{dead}]" in timed_out.value.what
-    assert f"broker {dead} is killed" in timed_out.value.why
+    assert f"broker {dead} was killed" in timed_out.value.why
     assert cluster.start() == [dead]
     cluster.wait_for_isr()
     assert orders.isr == [1, 2, 3]

@@ -228,7 +228,7 @@ def stalled(*, fault_ended_ms=0, **changes) -> ClusterSnapshot:
 def test_a_stall_that_nothing_explains_degrades_the_cluster(changes) -> None:
     snapshot = stalled(**changes)
     assert snapshot.health == "degraded"
-    assert snapshot.problems == ["the high watermark of t-0 stands still"]
+    assert snapshot.problems == ["the high watermark of t-0 is stalled"]
     assert next(describe_availability(snapshot)).startswith("writes with acks=all wait: t-0")
     assert "needs no command" not in advice(snapshot)
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from kcluster.observe import build_status
 from kcluster.observe.diagnosis import texts
 from kcluster.observe.diagnosis.availability import describe_availability
-from kcluster.observe.diagnosis.problems import with_health
+from kcluster.observe.diagnosis.problems import diagnose, with_health
 from kcluster.observe.silence import SilenceDetector
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.wire.bus.faults import ActiveFault
@@ -68,13 +68,14 @@ def test_a_silent_broker_outside_the_isr_holds_up_no_write() -> None:
 
 
 @pytest.mark.parametrize("faults", [[], [SLOW_DISK]])
-@pytest.mark.parametrize(
-    ("is_fenced", "text"),
-    [(False, "broker 1 runs but does not respond: see its log"), (True, "broker 1 is fenced")],
-)
-def test_programs_get_the_released_text(is_fenced, text, faults) -> None:
+@pytest.mark.parametrize("is_fenced", [False, True])
+def test_programs_get_the_texts_of_status(is_fenced, faults) -> None:
     snapshot = silent({"is_fenced": is_fenced}, faults=faults)
-    assert (snapshot.health, snapshot.problems) == ("degraded", [text])
+    [text] = snapshot.problems
+    assert "runs but does not respond" in text
+    assert ("may hang" in text) == (not faults)
+    problem = diagnose(snapshot)[0]
+    assert texts.describe_problem(problem).startswith(text)
 
 
 @pytest.mark.parametrize(

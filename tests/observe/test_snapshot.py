@@ -9,17 +9,13 @@ import pytest
 
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged, TopicCreated, TopicDeleted
-from kcluster.errors import UsageError
 from kcluster.observe.build_status import (
     BrokerReport,
     PartitionStatusCache,
     _replica_status,
-    build_snapshot,
 )
 from kcluster.observe.held_back import UNREPORTED_MS
 from kcluster.observe.snapshot import PartitionStatus
-from kcluster.wire.bus import control as c
-from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.monitoring import OldestTransaction, Replicas, ReplicaState
 
 TOPIC_ID = bytes(15) + b"1"
@@ -245,20 +241,3 @@ def test_an_open_transaction_is_named_when_it_gets_old_though_nothing_changes() 
     assert cache.statuses[0].held_back is None
     cache.update(image, reports, UNREPORTED_MS, {})
     assert cache.statuses[0].held_back is not None
-
-
-def test_a_cluster_started_by_an_older_version_is_refused_with_a_way_out() -> None:
-    """In older versions the coordinator had the id 0."""
-    state = bus.ProcessState(0, 1, "ipc:///sockets/0-1", 100, "running")
-    description = c.Description(
-        name="dev",
-        directory="/data",
-        supervisor_pid=1,
-        phase="up",
-        restart="no",
-        options={},
-        processes=[c.ProcessInfo(state)],
-    )
-    with pytest.raises(UsageError, match="older version") as refused:
-        build_snapshot(description, None, {})
-    assert refused.value.hint == "kcluster down -c dev && kcluster up -c dev"

@@ -23,8 +23,6 @@ Usage = namedtuple("Usage", "total used free")
 @pytest.fixture(autouse=True)
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path / "home"))
-    # Socket directories that other programs leave in /tmp do not matter.
-    monkeypatch.setattr("kcluster.processes.check_cluster.find_legacy_sockets", list)
     return tmp_path / "home"
 
 

@@ -87,7 +87,7 @@ def test_a_failed_test_is_reported_with_the_cluster(run: Run) -> None:
     result.stdout.fnmatch_lines_random(
         [
             "E * after 0.2 s, topic orders has * not 2*",
-            "E * broker 2 is killed; *",
+            "E * broker 2 was killed; *",
             "E * nothing else in the event loop of this thread could run meanwhile",
             "E * try: AsyncCluster, or the pytest fixture kcluster_async",
             "* was not started: Cluster has no argument broker; it has brokers, config, *",

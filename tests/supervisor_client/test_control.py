@@ -1,10 +1,9 @@
-"""Clients of a supervisor: those that are never closed, and the supervisor of an older release."""
+"""Clients of a supervisor are safe in threads, and leave no socket behind."""
 
 from __future__ import annotations
 
 import subprocess
 import sys
-import threading
 from pathlib import Path
 
 import msgspec
@@ -13,7 +12,6 @@ import zmq
 
 from kcluster.observe.watch import ClusterWatch
 from kcluster.supervisor_client.control import BusClient, ControlClient
-from kcluster.wire.bus import control
 from kcluster.wire.bus import servers as bus
 
 FORGETS = """
@@ -44,37 +42,6 @@ def test_the_garbage_collector_does_not_wait_for_clients_that_were_not_closed() 
         [sys.executable, "-c", FORGETS], capture_output=True, text=True, timeout=30, check=False
     )
     assert (completed.returncode, completed.stdout) == (0, "collected True\n"), completed.stderr
-
-
-def test_the_coordinator_of_an_older_release_is_not_taken_for_a_broker(tmp_path: Path) -> None:
-    endpoint = f"ipc://{tmp_path}/control"
-    processes = [
-        control.ProcessInfo(bus.ProcessState(id, 1, f"ipc://{id}", 100 + id, "running"))
-        for id in (0, 1, 2)
-    ]
-    description = control.Description(
-        name="dev",
-        directory="/dev",
-        supervisor_pid=1,
-        phase="up",
-        restart="no",
-        options={},
-        processes=processes,
-    )
-    with zmq.Context() as context, context.socket(zmq.ROUTER) as supervisor:
-        supervisor.bind(endpoint)
-
-        def respond() -> None:
-            identity, request = supervisor.recv_multipart()
-            number = msgspec.msgpack.decode(request, type=control.NumberedRequest).number
-            response = control.NumberedResponse(number, description)
-            supervisor.send_multipart([identity, msgspec.msgpack.encode(response)])
-
-        thread = threading.Thread(target=respond)
-        thread.start()
-        with ControlClient(endpoint) as client:
-            assert [state.id for state in client.process_states()] == [1, 2]
-        thread.join()
 
 
 def test_the_socket_for_a_process_is_closed_when_it_has_started_again(tmp_path: Path) -> None:

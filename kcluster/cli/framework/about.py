@@ -57,8 +57,7 @@ def help_text() -> str:
     others by subject."""
     others = {}
     for heading, commands in SECTIONS.items():
-        visible_names = [name for name, info in commands.items() if not info.is_hidden]
-        if names := [name for name in visible_names if name not in EVERYDAY_COMMANDS]:
+        if names := [name for name in commands if name not in EVERYDAY_COMMANDS]:
             others[heading] = ", ".join(names)
     return _HELP.format(everyday=_format_rows(EVERYDAY_COMMANDS), others=_format_rows(others))
 

@@ -52,8 +52,7 @@ def _complete_word(before: Sequence[str], current: str) -> Candidates:
         return
     command = next((word for word in before if not word.startswith("-")), "")
     if not command:
-        visible_names = [name for name, info in COMMANDS.items() if not info.is_hidden]
-        options: Candidates = ((name, "") for name in (*visible_names, "--help"))
+        options: Candidates = ((name, "") for name in (*COMMANDS, "--help"))
     elif command in COMMANDS:
         options = _command_candidates(command, before, current)
     else:

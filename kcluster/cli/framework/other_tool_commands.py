@@ -40,8 +40,7 @@ WORDS: Final[dict[str, str]] = {
     "write": "produce", "tail": "consume", "read": "consume --from start",
     "topic consume": "consume --from start",
     # groups of commands
-    **dict.fromkeys(("groups ls", "groups list", "lag"), Exact("group ls")),
-    "topics": Exact("topic ls"), "groups describe": Exact("group describe"),
+    "topics": Exact("topic ls"), "groups": Exact("group ls"), "lag": Exact("group ls"),
     "transactions": Exact("transaction ls"), "txn": Exact("transaction ls"),
     "users": Exact("user ls"), "acls": Exact("acl ls"), "quotas": Exact("quota ls"),
     "schemas": Exact("schema ls"), "snapshots": Exact("snapshot ls"), "faults": Exact("fault ls"),
@@ -53,7 +52,6 @@ WORDS: Final[dict[str, str]] = {
     "quota remove": "quota unset", "group seek": "group reset", "perf": "bench produce",
     "clean": "topic cleanup", "topic delete-records": "topic trim",
     "delete records": "topic trim",
-    "groups delete": "group delete", "groups reset": "group reset",
     "topic unset": "topic config", "group unset": "group config",
     "schema compatibility-level": "schema config",
 }  # fmt: skip

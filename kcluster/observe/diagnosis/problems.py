@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 import msgspec
@@ -70,16 +70,8 @@ class Problem(msgspec.Struct, frozen=True):
     """The process that has a problem of the kind PROCESS."""
     last_resort: Sequence[TopicPartition] = ()
     """The partitions that need an unclean election if the user cannot remove that cause."""
-    released_text: str = ""
-    """The text of earlier releases, if `text` was reworded since."""
     user_task: str = "remove the cause"
     """What the user has to do if the problem `needs_user`."""
-
-    @property
-    def text_for_programs(self) -> str:
-        """The text in `snapshot.problems` and in exceptions. Programs compare these texts, so they
-        keep the words of earlier releases."""
-        return self.released_text or self.text
 
 
 def diagnose(snapshot: ClusterSnapshot) -> list[Problem]:
@@ -122,12 +114,8 @@ def with_health(snapshot: ClusterSnapshot) -> ClusterSnapshot:
         health = "degraded"
     else:
         health = "ok"
-    texts = [problem.text_for_programs for problem in problems]
+    texts = [problem.text for problem in problems]
     return msgspec.structs.replace(snapshot, health=health, problems=texts)
-
-
-def _released_state_phrase(state: str) -> str:
-    return f"is {state}"
 
 
 def _missing_from_isr(partition: PartitionStatus) -> set[int]:
@@ -250,11 +238,9 @@ class _Diagnosis:
         for id, process in self._processes.items():
             if not (condition := self._describe_condition(id)):
                 continue
-            released_condition = self._describe_condition(id, _released_state_phrase)
             problem = Problem(
                 kind=Kind.PROCESS,
                 text=f"{process_names([id])} {condition}",
-                released_text=f"{process_names([id])} {released_condition}",
                 waits_for=self._describe_obstacle(id),
                 steps=self.steps_for([id]),
                 needs_user=bool(process.start_failure) and self._is_stuck(id),
@@ -280,11 +266,11 @@ class _Diagnosis:
             user_task=f"check the disk of broker {broker.id}",
         )
 
-    def _describe_condition(self, id: int, phrase_of: Callable[[str], str] = state_phrase) -> str:
+    def _describe_condition(self, id: int) -> str:
         """Return what is wrong with a process, such as "was killed", or "" if nothing is."""
         state = self._processes[id].state
         broker = self._brokers.get(id)
-        phrase = phrase_of(state)
+        phrase = state_phrase(state)
         if broker is None:
             return "" if state == "running" else phrase
         if state != "running":
@@ -327,7 +313,6 @@ class _Diagnosis:
                 yield Problem(
                     kind=Kind.PROCESS,
                     text=f"broker {broker.id} {state_phrase(broker.state)}",
-                    released_text=f"broker {broker.id} {_released_state_phrase(broker.state)}",
                     process_id=broker.id,
                 )
         for id, reason in sorted(self._snapshot.external.silent.items()):
@@ -422,7 +407,6 @@ class _Diagnosis:
         yield Problem(
             kind=Kind.EXPLAINED_STALL if is_explained else Kind.STALL,
             text=f"the high watermark of {partition_names(stalled)} is stalled",
-            released_text=f"the high watermark of {partition_names(stalled)} stands still",
             waits_for=broker_names({id for partition in stalled for id in partition.stalled_by}),
             needs_user=not is_explained,
         )

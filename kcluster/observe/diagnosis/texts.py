@@ -107,7 +107,7 @@ def format_way_back_of(id: int, snapshot: ClusterSnapshot) -> str:
 def explain_problems(snapshot: ClusterSnapshot) -> tuple[str, str]:
     """Return the reason and the hint for an error, such as a timeout, in this cluster."""
     problems = diagnose(snapshot)
-    texts = [printable(problem.text_for_programs + _describe_wait(problem)) for problem in problems]
+    texts = [printable(problem.text + _describe_wait(problem)) for problem in problems]
     why = "; ".join(texts) or "the cluster reports no problem"
     options = f" -c {snapshot.name}" if snapshot.external is None else ""
     return why, format_steps(way_back(problems), options) or f"kcluster status{options}"

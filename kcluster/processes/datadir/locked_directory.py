@@ -32,7 +32,6 @@ from kcluster.basics.process_ids import process_name
 from kcluster.errors import UsageError
 from kcluster.processes.network.socket_directory import (
     SocketDirectory,
-    remove_legacy_sockets,
     remove_orphaned_sockets,
 )
 from kcluster.supervisor_client.cluster_file import (
@@ -143,7 +142,6 @@ class LockedDirectory:
         if self.original is not None:
             self.notes.append(f"a copy of {self.original}, with ports and a cluster id of its own")
         if stored.sockets and self.original is None:  # the last supervisor was killed
-            remove_legacy_sockets(stored.sockets, stored.supervisor_pid)
             remove_orphaned_sockets()
             self._await_old_servers_exit(stored)
         self.is_fresh = is_fresh

@@ -19,16 +19,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from kcluster.errors import UsageError
-from kcluster.world import platform, process_table
+from kcluster.world import platform
 
 SOCKET_PATH_MAX = 80
 """The longest path of a socket directory in bytes. It leaves room for the names of the sockets
 below the kernel's limit of 107."""
 
 PREFIX = "kcs-"
-
-OLD_PREFIX = "kc-"
-"""The prefix of directories that older versions have created. These are not locked."""
 
 TRIES = 5
 
@@ -78,21 +75,12 @@ def make_socket_directory() -> SocketDirectory:
 
 def remove_orphaned_sockets() -> None:
     """Remove the socket directories of this user's supervisors that have exited."""
-    for path in _owned_directories(PREFIX):
+    for path in _own_socket_directories():
         with contextlib.suppress(OSError):
             lock_fd = platform.lock_directory(path)
             if lock_fd is not None:
                 _remove_if_only_sockets(path)
                 os.close(lock_fd)
-
-
-def remove_legacy_sockets(path: str, supervisor_pid: int) -> None:
-    """Remove the directory of a supervisor of an older version, which did not lock it.
-
-    The directory stays when a process has that supervisor's pid, because cluster.json may be a copy
-    of the file of a running cluster."""
-    if Path(path).name.startswith(OLD_PREFIX) and not process_table.is_alive(supervisor_pid):
-        _remove_if_only_sockets(Path(path))
 
 
 def _remove_if_only_sockets(directory: Path) -> None:
@@ -106,22 +94,6 @@ def _remove_if_only_sockets(directory: Path) -> None:
             directory.rmdir()
 
 
-def find_legacy_sockets() -> list[Path]:
-    """Return the socket directories that older versions of kcluster have left, and in which no
-    process of this network namespace listens. They are not removed automatically, because a process
-    in a container may use them."""
-    try:
-        lines = Path("/proc/net/unix").read_text("utf-8", "replace").splitlines()
-    except OSError:
-        return []
-    bound = {tuple(line.split("/")[-2:]) for line in lines}
-    return sorted(
-        path
-        for path in _owned_directories(OLD_PREFIX)
-        if (path / "control").is_socket() and (path.name, "control") not in bound
-    )
-
-
 def socket_parent_dirs() -> list[str]:
     """Return the directories in which the socket directory may be created, the preferred one
     first."""
@@ -129,13 +101,13 @@ def socket_parent_dirs() -> list[str]:
     return list(dict.fromkeys(place for place in candidates if place))
 
 
-def _owned_directories(prefix: str) -> Iterator[Path]:
-    """Directories of this user whose names begin with `prefix`."""
+def _own_socket_directories() -> Iterator[Path]:
+    """Yield the directories of this user whose names begin with PREFIX."""
     for parent in socket_parent_dirs():
         with contextlib.suppress(OSError), os.scandir(parent) as entries:
             for entry in entries:
                 if (
-                    entry.name.startswith(prefix)
+                    entry.name.startswith(PREFIX)
                     and entry.is_dir(follow_symlinks=False)
                     and entry.stat(follow_symlinks=False).st_uid == os.getuid()
                 ):

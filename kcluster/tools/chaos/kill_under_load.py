@@ -202,10 +202,7 @@ class KillCheck:
         image = request_metadata_image(self._connections.bus_client, states)
         self._image = image or self._image  # While no process runs, the metadata does not change.
         self._snapshot = build_snapshot(description, self._image, reports={})
-        restarted = self._victims if self._is_followed_by_restart else ()
-        self._outlook: RecoveryOutlook = foresee_recovery(
-            description, self._snapshot, self._topic, restarted
-        )
+        self._outlook: RecoveryOutlook = foresee_recovery(description, self._snapshot, self._topic)
 
     @property
     def _topic_brokers(self) -> set[int]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from dataclasses import dataclass
 
 from kcluster.basics.process_ids import COORDINATOR
@@ -32,12 +31,9 @@ class RecoveryOutlook:
 
 
 def foresee_recovery(
-    description: c.Description, snapshot: ClusterSnapshot, topic: str, restarted: Collection[int]
+    description: c.Description, snapshot: ClusterSnapshot, topic: str
 ) -> RecoveryOutlook:
-    """Return the outlook for the partitions of `topic`.
-
-    `restarted` has the processes whose restart the caller has asked for. It counts only if the
-    supervisor is of an earlier release, which does not say what it is going to start."""
+    """Return the outlook for the partitions of `topic`."""
     lasting_faults = {fault.number for fault in description.faults if fault.ends_ms is None}
     running: set[int] = set()
     working: set[int] = set()
@@ -45,14 +41,11 @@ def foresee_recovery(
     for info in description.processes:
         id = info.state.id
         state = info.state.state
-        comes_back = info.comes_back
-        if comes_back is None:
-            comes_back = id in restarted or state in ("running", "starting")
-        elif comes_back and state in ("stopped", "killed"):
+        if info.comes_back and state in ("stopped", "killed"):
             awaiting_restart.add(id)
         if state == "running":
             running.add(id)
-        if comes_back and lasting_faults.isdisjoint(info.disabling_faults):
+        if info.comes_back and lasting_faults.isdisjoint(info.disabling_faults):
             working.add(id)
     if COORDINATOR not in working:
         working &= running  # A broker that starts has to register with the coordinator.

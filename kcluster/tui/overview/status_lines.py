@@ -21,7 +21,7 @@ from kcluster.observe.snapshot import (
     CoordinatorStatus,
     ExternalStatus,
 )
-from kcluster.tools.chaos.load.status_files import PublishedFigures, PublishedVerdict
+from kcluster.tools.chaos.load.status_files import PublishedVerdict
 from kcluster.tui.overview.load_figures import LoadState
 from kcluster.tui.overview.traffic_history import TrafficHistory
 from kcluster.tui.view import DOWN, View
@@ -343,13 +343,8 @@ def _verdict_spans(view: View, report: PublishedVerdict) -> list[Span]:
         (f"duplicated {report.duplicated:,}  ", ""),
         (f"reordered {report.reordered:,}  ", ""),
         (f"acknowledged {report.acknowledged:,}  ", ""),
-        (f"longest gap {_longest_gap(report)}", ""),
+        (f"longest gap {figures.format_latency(report.longest_partition_gap_ms)}", ""),
     ]
-
-
-def _longest_gap(load: PublishedFigures | PublishedVerdict) -> str:
-    """Return the longest gap of any partition. A load of an earlier release does not publish it."""
-    return figures.format_latency(load.longest_partition_gap_ms or load.longest_gap_ms)
 
 
 def _load_stats_spans(view: View, state: LoadState) -> list[Span]:
@@ -379,7 +374,7 @@ def _load_stats_spans(view: View, state: LoadState) -> list[Span]:
     if latest.failed or latest.unknown:
         spans.append((f"failed {latest.failed:,} unknown {latest.unknown:,}   ", "warn"))
     spans += [
-        (f"longest gap {_longest_gap(latest)}   ", ""),
+        (f"longest gap {figures.format_latency(latest.longest_partition_gap_ms)}   ", ""),
         (f"p50 {figures.format_latency(latest.p50_ms)}   ", ""),
         (f"p99 {figures.format_latency(latest.p99_ms)}   ", ""),
     ]

@@ -338,9 +338,8 @@ class ProcessInfo(msgspec.Struct, frozen=True):
     coordinator."""
     drops_clients: bool = False
     """Whether a fault keeps all its responses from clients."""
-    comes_back: bool | None = None
-    """Whether the process runs, or will run without a command. None if an earlier release has
-    started the cluster."""
+    comes_back: bool = False
+    """Whether the process runs, or will run without a command."""
     has_got_sigkill: bool = False
     """Whether the process has been sent SIGKILL, and has not exited yet."""
 

@@ -116,7 +116,7 @@ def test_completing_a_command_imports_no_slow_library(home: Path) -> None:
     )
     *commands, imported = result.stdout.splitlines()
     assert imported == "[]"
-    assert set(commands) == {*COMMANDS, "--help"} - {"groups"}
+    assert set(commands) == {*COMMANDS, "--help"}
 
 
 @pytest.mark.parametrize("shell", CompletionShell)

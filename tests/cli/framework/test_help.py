@@ -167,5 +167,4 @@ def test_the_table_of_commands_describes_the_real_commands() -> None:
             options &= {flag for param in below.params for flag in param.opts}
         assert set(info.options) == options, name
         assert info.is_group == hasattr(command, "commands"), name
-        assert info.is_hidden == command.hidden, name
         assert name in command_loader.load_commands(name).commands

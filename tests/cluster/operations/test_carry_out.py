@@ -104,7 +104,7 @@ def test_the_last_timeout_names_the_problem_and_the_way_back(
     codes += [ErrorCode.REQUEST_TIMED_OUT] * 2
     with pytest.raises(ClusterTimeout, match="the throttle was not changed") as raised:
         reassigner.start([MOVE], 1000, is_dry_run=False)
-    assert "broker 3 is killed" in raised.value.why
+    assert "broker 3 was killed" in raised.value.why
     assert raised.value.hint == "kcluster start-broker 3 -c dev"
 
 

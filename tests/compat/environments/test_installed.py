@@ -146,8 +146,7 @@ def test_the_newest_dependencies_work(environment: Environment, wheel: str) -> N
 
 
 def test_tls_works_with_the_oldest_cryptography(environment: Environment, wheel: str) -> None:
-    """The extra `tls` is empty, and installers still accept its name."""
-    environment.install(f"{wheel}[tls]", "cryptography==42")
+    environment.install(wheel, "cryptography==42")
     environment.run("kcluster", "up", "--detach", "--any-port", "--tls")
     try:
         ca = json.loads(environment.run("kcluster", "cert", "show", "-o", "json"))["ca"]

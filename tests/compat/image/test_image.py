@@ -87,7 +87,7 @@ def test_clients_on_the_host_and_in_a_container_lose_nothing_while_a_broker_is_k
     consumer.tell(written["end"])
     assert consumer.read() == list(range(written["end"]))
     code, text = kafka.health()
-    assert code == 0 and "broker 2 is killed" in text
+    assert code == 0 and "broker 2 was killed" in text
 
     kafka.kcluster("kill-broker", "1", "3")
     code, text = kafka.health()

@@ -79,7 +79,7 @@ def test_commands_tell_broker_0_from_the_coordinator(
     ran(capsys, "kill-broker", "--coordinator")
     states = {state.id: state.state for state in from_0.states()}
     assert states == {COORDINATOR: "killed", 0: "running", 1: "running", 2: "running"}
-    assert from_0.status().problems == ["the coordinator is killed"]
+    assert from_0.status().problems == ["the coordinator was killed"]
     ran(capsys, "start-broker", "--coordinator")
     from_0.wait_healthy()
     status = json.loads(ran(capsys, "status", "-o", "json"))

@@ -73,7 +73,7 @@ def test_commands_are_answered_and_leave_nothing_to_the_next_one() -> None:
         assert session.run("kill-broker 2")["exit_code"] == 0
         *report, logs = session.run("events --report")["stdout"].splitlines()
         kills = [line.split()[3:5] for line in report if "SIGKILL sent" in line]
-        assert (report[0], kills) == ("broker 2 is killed", [["broker", "2"]])
+        assert (report[0], kills) == ("broker 2 was killed", [["broker", "2"]])
     assert session.process.returncode == 0
     copies = Path(logs.rpartition(": ")[2])
     assert (copies / "broker-2.log").exists()

@@ -27,7 +27,7 @@ def test_a_dead_broker_is_wrong_and_the_next_command_starts_it(cluster: LiveClus
     cluster.kill(2)
     code, about = doctor()
     assert (code, about["verdict"]) == (10, "wrong")
-    assert "broker 2 is killed" in about["text"]
+    assert "broker 2 was killed" in about["text"]
     assert about["hint"] == "kcluster start-broker 2 -c live"
     text = kcluster("doctor", "-c", "live").stdout
     assert "✗ cluster live" in text and "try: kcluster start-broker 2" in text

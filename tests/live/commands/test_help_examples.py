@@ -132,7 +132,6 @@ def test_groups(shell: Shell) -> None:
     shell.run("kcluster consume orders -g billing --from start -e")
     shell.example("kcluster wait group billing --no-lag --timeout 1m", "billing")
     shell.example("kcluster group ls", "billing")
-    shell.example("kcluster groups", "billing")
     shell.example("kcluster group describe billing", "lag 0")
     shell.example("kcluster group reset billing --to start --dry-run", "orders")
     shell.example("kcluster group reset billing --topic orders --shift -100", "orders")

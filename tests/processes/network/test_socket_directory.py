@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -13,7 +11,6 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from kcluster.processes.network import socket_directory
-from kcluster.world import platform
 
 
 @pytest.fixture(autouse=True)
@@ -55,30 +52,6 @@ def test_a_deleted_directory_is_created_and_locked_again(base: Path) -> None:
     directory.path.rmdir()
     directory.path.mkdir()  # by somebody else
     assert not directory.recreate_if_deleted()
-
-
-def test_the_directory_of_an_older_version_stays_while_its_supervisor_runs(base: Path) -> None:
-    old = base / "kc-old"
-    old.mkdir()
-    socket_directory.remove_legacy_sockets(str(old), os.getpid())
-    assert old.exists()
-    with subprocess.Popen([sys.executable, "-c", ""]) as ended:
-        ended.wait()
-    socket_directory.remove_legacy_sockets(str(old), ended.pid)
-    assert not old.exists()
-
-
-@pytest.mark.skipif(not platform.IS_LINUX, reason="older versions ran on Linux only")
-def test_old_directories_in_which_no_process_listens_are_reported(base: Path) -> None:
-    living = base / "kc-living"
-    dead = base / "kc-dead"
-    with socket.socket(socket.AF_UNIX) as listener, socket.socket(socket.AF_UNIX) as gone:
-        for directory, bound in ((living, listener), (dead, gone)):
-            directory.mkdir()
-            bound.bind(str(directory / "control"))
-        gone.close()
-        (base / "kc-other").mkdir()
-        assert socket_directory.find_legacy_sockets() == [dead]
 
 
 def test_a_directory_with_other_files_stays_whatever_its_name_is(base: Path) -> None:
