@@ -154,11 +154,11 @@ test-catalogue: $(TEST_READY) postgres-package
 		tests/live/trials/test_catalogue.py::$(if $(ALL_TRIALS),$(ALL_TRIALS_TEST),$(OWN_TRIALS_TEST))
 	$(PY) -m pytest -n 4 --maxschedchunk 1 tests/live/trials/test_table_services.py
 
-# The tests, the signatures, the examples and the manual of an earlier release, against this package.
-# PREVIOUS is its commit; the default is 0.6.0. Its package is moved aside, so that mypy
+# The manual, the examples and the documented signatures of an earlier release, against this package.
+# PREVIOUS is its commit; the default is 0.7.0. Its package is moved aside, so that mypy
 # can read it and nothing imports it. TESTS narrows the checks. NEW is a commit that takes the place
 # of this package in the table of command lines, which is then the only check.
-PREVIOUS ?= cba11bf8
+PREVIOUS ?= eb5461fe
 NEW =
 test-previous: $(TEST_READY)
 	rm -rf build/previous && mkdir -p build/previous/package

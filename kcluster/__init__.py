@@ -7,9 +7,6 @@ record.
 from __future__ import annotations
 
 import importlib
-import sys
-
-from kcluster.old_names import MovedModuleFinder
 
 TYPE_CHECKING = False  # not imported from `typing`, which would delay the start of each process
 
@@ -116,6 +113,3 @@ if not TYPE_CHECKING:
 
 def __dir__() -> list[str]:
     return sorted({*globals(), *_MODULES})
-
-
-sys.meta_path.append(MovedModuleFinder)

@@ -39,8 +39,6 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any, Final
 
-from kcluster.old_names.renamed import NEW_CLASS_NAMES
-
 # Type checkers take `import Name as Name` as an export. At run time, `_NAMES` has the exports.
 if TYPE_CHECKING:
     from kcluster.basics.partitions import TopicPartition as TopicPartition
@@ -66,14 +64,14 @@ if TYPE_CHECKING:
     from kcluster.client_core.classic_membership import MembershipSettings as MembershipSettings
     from kcluster.client_core.consumer_settings import ConsumerSettings as ConsumerSettings
     from kcluster.client_core.consumer_types import ConsumerRecord as ConsumerRecord
-    from kcluster.client_core.consumer_types import OffsetSpec as OffsetSpec
-    from kcluster.client_core.consumer_types import OffsetSpecType as OffsetSpecType
     from kcluster.client_core.consumer_types import ReadProgress as ReadProgress
     from kcluster.client_core.deliveries import DeliveredBatch as DeliveredBatch
     from kcluster.client_core.deliveries import Delivery as Delivery
     from kcluster.client_core.deliveries import FailedBatch as FailedBatch
     from kcluster.client_core.group_consumer import PartitionsAssigned as PartitionsAssigned
     from kcluster.client_core.group_consumer import PartitionsRevoked as PartitionsRevoked
+    from kcluster.client_core.offset_spec import OffsetSpec as OffsetSpec
+    from kcluster.client_core.offset_spec import OffsetSpecType as OffsetSpecType
     from kcluster.client_core.pending_requests import Timeouts as Timeouts
     from kcluster.client_core.producer_settings import ProducerSettings as ProducerSettings
     from kcluster.client_core.results import Broker as Broker
@@ -130,26 +128,6 @@ if TYPE_CHECKING:
     from kcluster.wire.records.batches import Record as Record
     from kcluster.wire.records.compression import Compression as Compression
 
-    # At run time, `NEW_CLASS_NAMES` has these old names.
-    Acknowledged = AcknowledgeResult
-    Acquired = AcquiredRecord
-    Arrived = ResponseReceived
-    Ask = SendRequest
-    Assigned = PartitionsAssigned
-    Consumed = ConsumerRecord
-    Delivered = DeliveredBatch
-    Failed = FailedBatch
-    From = OffsetSpec
-    Lost = ConnectionLost
-    Outcome = AcknowledgeOutcome
-    Partition = PartitionDescription
-    Patience = Timeouts
-    Place = OffsetSpecType
-    Progress = ReadProgress
-    Revoked = PartitionsRevoked
-    Start = StartOperation
-    Topic = TopicDescription
-
 _NAMES: Final = {
     "client.admin": "Admin",
     "client.async_share_consumer": "AsyncShareConsumer",
@@ -166,7 +144,8 @@ _NAMES: Final = {
     "client_core.group_consumer": "PartitionsAssigned PartitionsRevoked",
     "client_core.classic_membership": "MembershipSettings",
     "client_core.pending_requests": "Timeouts",
-    "client_core.consumer_types": "ConsumerRecord OffsetSpec OffsetSpecType ReadProgress",
+    "client_core.consumer_types": "ConsumerRecord ReadProgress",
+    "client_core.offset_spec": "OffsetSpec OffsetSpecType",
     "client_core.producer_settings": "ProducerSettings",
     "client_core.results": (
         "Broker ClientQuota ClusterDescription Config ConfigSynonym CreatedTopic Election Group"
@@ -194,10 +173,9 @@ a command that only needs `Admin` starts without loading the producer."""
 
 # Type checkers would accept any name if they saw `__getattr__`.
 if not TYPE_CHECKING:
-    __all__ = list(_MODULES | NEW_CLASS_NAMES)
+    __all__ = list(_MODULES)
 
     def __getattr__(name: str) -> Any:
-        name = NEW_CLASS_NAMES.get(name, name)
         if name not in _MODULES:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         value = getattr(importlib.import_module(_MODULES[name]), name)

@@ -19,7 +19,6 @@ from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import ANY, OPERATION_MS, Operation
 from kcluster.client_core.argument_types import BrokerLike
 from kcluster.client_core.exchange import Timeouts
-from kcluster.old_names.renamed import OldAdminAliases
 from kcluster.wire.codec.message import Message
 
 GROUPS_MS: Final = 10_000
@@ -35,7 +34,7 @@ FOR_COMMANDS: Final = Timeouts(quota_ms=QUOTA_MS)
 T = TypeVar("T")
 
 
-class Admin(AdminMethods, OldAdminAliases):
+class Admin(AdminMethods):
     """Reads and changes topics, configs, offsets, groups, transactions, ACLs, users, quotas and the
     placement of replicas. Any number of threads can share it.
 

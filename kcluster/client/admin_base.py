@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from typing import TypeVar, Unpack
+from typing import TypeVar
 
 from kcluster.client.argument_checks import checks_arguments
 from kcluster.client.runners.interrupts import defers_interrupts
@@ -13,7 +13,6 @@ from kcluster.client.transport.connect import BootstrapServers, ConnectionTarget
 from kcluster.client_core.admin import OPERATION_MS, AdminCore, Operation
 from kcluster.client_core.exchange import BrokerExchange
 from kcluster.client_core.pending_requests import Timeouts
-from kcluster.old_names.renamed import OldArgumentNames
 
 T = TypeVar("T")
 
@@ -36,7 +35,6 @@ class AdminBase(ClientRunner):
         timeout: float | None = None,
         timeout_ms: int = OPERATION_MS,
         timeouts: Timeouts | None = None,
-        **old_names: Unpack[OldArgumentNames],
     ) -> None:
         """Connect to the Kafka cluster at `bootstrap_servers` ("host:port,host:port"), or to the
         local cluster with the name `cluster`; there, `user` can be one of its users. `security` has

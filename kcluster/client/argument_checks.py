@@ -44,7 +44,6 @@ from kcluster.client_core import argument_types
 from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.client_core.results import NewTopic
 from kcluster.errors import ArgumentError
-from kcluster.old_names.renamed import NEW_NAMES, REQUIRED, rename_old_arguments
 from kcluster.wire import acl
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -348,9 +347,6 @@ class ArgumentChecker:
         """Names of the parameters that can be given by position."""
         self._rest = ""
         """The name of the parameter that takes any number of values (`*names`), or ""."""
-        self._old_names: frozenset[str] = frozenset()
-        self._required: list[str] = []
-        """Names of the parameters whose default is `REQUIRED`."""
 
     def convert_all(
         self, args: tuple[Any, ...], kwargs: dict[str, Any]
@@ -358,10 +354,6 @@ class ArgumentChecker:
         """Return the converted positional and keyword arguments of a call. Raises ArgumentError."""
         if not self._kinds:
             self._read_signature()
-        if kwargs and not kwargs.keys() <= self._kinds.keys():
-            kwargs = rename_old_arguments(
-                self.name, kwargs, self._old_names, self._positional[: len(args)]
-            )
         count = len(self._positional)
         if len(args) > count and not self._rest:
             what = f"{self.name} takes {count} arguments by position, not {len(args)}"
@@ -378,9 +370,6 @@ class ArgumentChecker:
                 )
             converted += values
         keywords = {name: self._convert_argument(name, value) for name, value in kwargs.items()}
-        for name in self._required:
-            if name not in keywords and name not in self._positional[: len(args)]:
-                raise ArgumentError(f"{self.name} needs the argument {name}")
         if "timeout" in keywords and "timeout_ms" in self._kinds:
             self._move_timeout(converted, keywords)
         return converted, keywords
@@ -436,19 +425,14 @@ class ArgumentChecker:
         the attributes are only set at the end, and all threads set the same values."""
         kinds: dict[str, _TypeConverter] = {}
         positional: list[str] = []
-        old_names: set[str] = set()
         hints = get_type_hints(self._function)
         parameters = list(inspect.signature(self._function).parameters.values())
         for parameter in parameters[self._has_self :]:
             hint = hints.get(parameter.name, Any)
             if parameter.kind is parameter.VAR_KEYWORD:
                 [options] = get_args(hint)  # `**options: Unpack[SomeTypedDict]`
-                option_hints = get_type_hints(options)
-                for name, option in option_hints.items():
-                    if NEW_NAMES.get(name) in kinds | option_hints:
-                        old_names.add(name)
-                    else:
-                        kinds[name] = _converter_for(option)
+                for name, option in get_type_hints(options).items():
+                    kinds[name] = _converter_for(option)
                 continue
             if parameter.kind is parameter.VAR_POSITIONAL:
                 self._rest = parameter.name
@@ -458,8 +442,6 @@ class ArgumentChecker:
                 positional.append(parameter.name)
             kinds[parameter.name] = _converter_for(hint)
         self._positional = positional
-        self._old_names = frozenset(old_names)
-        self._required = [each.name for each in parameters if each.default is REQUIRED]
         self._kinds = kinds
 
 

@@ -26,6 +26,7 @@ import time
 from collections.abc import AsyncIterator, Callable
 from typing import Any, TypeVar, cast
 
+from kcluster.basics import clock
 from kcluster.client.consumer_base import LOOP_RECORDS, POLL_MS
 from kcluster.client.generated.async_admin import AsyncAdminMethods
 from kcluster.client.generated.async_consumer import AsyncConsumerMethods
@@ -51,8 +52,6 @@ from kcluster.client_core.argument_types import (
 )
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.client_core.producer import Delivery
-from kcluster.old_names.overrides import flush_for_block, poll_for_loop
-from kcluster.old_names.renamed import OldAdminAliases, OldConsumerAliases
 from kcluster.wire.codec.message import Message
 
 T = TypeVar("T")
@@ -73,9 +72,7 @@ class AsyncProducer(AsyncProducerMethods):
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         try:
             if kind is None:
-                flush = flush_for_block(self, CLOSE_S)
-                outcome = await flush.attempt_async()
-                await self._run(self._deliver_after_flush(flush, outcome))
+                await self._deliver()
         finally:
             self.close()
 
@@ -86,6 +83,16 @@ class AsyncProducer(AsyncProducerMethods):
         self._close_and_note_losses(
             "call `await flush()` first, or end an `async with` block normally"
         )
+
+    async def _deliver(self) -> None:
+        """Call `flush`, and deliver what it leaves, even if a program's override of it fails."""
+        began_s = clock.monotonic()
+        try:
+            await self.flush()
+        except Exception:
+            await self._run(self._deliver_rest(CLOSE_S, began_s))
+            raise
+        await self._run(self._deliver_rest(CLOSE_S, began_s))
 
     def transaction(self) -> AsyncTransaction:
         """A transaction, to be used with `async with`. See `Producer.transaction`."""
@@ -139,7 +146,7 @@ class AsyncProducer(AsyncProducerMethods):
         self._run_callbacks()
 
 
-class AsyncConsumer(AsyncConsumerMethods, OldConsumerAliases):
+class AsyncConsumer(AsyncConsumerMethods):
     """`kcluster.client.Consumer` for asyncio: the same arguments, and methods to be awaited.
 
     Heartbeats are sent whenever the program awaits anything. `on_assigned`, `on_revoked` and
@@ -160,9 +167,8 @@ class AsyncConsumer(AsyncConsumerMethods, OldConsumerAliases):
 
     async def __aiter__(self) -> AsyncIterator[ConsumerRecord]:
         """Yields records, and never ends. See `Consumer.__iter__`."""
-        poll = poll_for_loop(self, POLL_MS, LOOP_RECORDS)
         while True:
-            self._looped = await poll.call_async()
+            self._looped = await self.poll(POLL_MS, max_records=LOOP_RECORDS)
             self._rest = iter(self._looped)
             for consumed in self._rest:
                 yield consumed
@@ -170,9 +176,8 @@ class AsyncConsumer(AsyncConsumerMethods, OldConsumerAliases):
     async def read_to_end(self) -> AsyncIterator[ConsumerRecord]:
         """Yields the records that existed when the partitions were assigned, then ends."""
         self._put_back_unread_records()
-        poll = poll_for_loop(self, POLL_MS, LOOP_RECORDS, stops_at_end=True)
         while not self.is_at_end:
-            self._looped = await poll.call_async()
+            self._looped = await self.poll(POLL_MS, max_records=LOOP_RECORDS, stops_at_end=True)
             self._rest = iter(self._looped)
             for consumed in self._rest:
                 yield consumed
@@ -185,7 +190,7 @@ class AsyncConsumer(AsyncConsumerMethods, OldConsumerAliases):
             self._close()
 
 
-class AsyncAdmin(AsyncAdminMethods, OldAdminAliases):
+class AsyncAdmin(AsyncAdminMethods):
     """`kcluster.client.Admin` for asyncio: the same arguments, and methods to be awaited."""
 
     async def __aenter__(self) -> AsyncAdmin:

@@ -18,16 +18,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from kcluster.client.consumer_base import LOOP_RECORDS, POLL_MS
-from kcluster.client.consumer_base import Callback as Callback  # noqa: PLC0414 - its old path
 from kcluster.client.generated.consumer import ConsumerMethods
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import defers_interrupts
 from kcluster.client_core.consumer_types import ConsumerRecord
-from kcluster.old_names.overrides import poll_for_loop
-from kcluster.old_names.renamed import OldConsumerAliases
 
 
-class Consumer(ConsumerMethods, OldConsumerAliases):
+class Consumer(ConsumerMethods):
     """Reads records of topics.
 
     With `topics`, it reads all their partitions. With `topics` and a `group_id`, it is a member
@@ -71,10 +68,11 @@ class Consumer(ConsumerMethods, OldConsumerAliases):
 
     def _iterate_records(self, *, stops_at_end: bool) -> Iterator[ConsumerRecord]:
         self._put_back_unread_records()
-        poll = poll_for_loop(self, POLL_MS, LOOP_RECORDS, stops_at_end=stops_at_end)
         while not (stops_at_end and self.is_at_end):
             # The list is stored first, because KeyboardInterrupt can be raised after `iter`.
-            self._rest = self._looped = poll.call()
+            self._rest = self._looped = self.poll(
+                POLL_MS, max_records=LOOP_RECORDS, stops_at_end=stops_at_end
+            )
             self._rest = iter(self._rest)
             yield from self._rest
 

@@ -10,7 +10,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from typing import Any, Final, TypeVar, Unpack, cast
+from typing import Any, Final, TypeVar, cast
 
 from kcluster.basics import clock
 from kcluster.basics.partitions import TopicPartition, partitions_by_topic
@@ -57,7 +57,6 @@ from kcluster.client_core.group_consumer import (
 )
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput, TransactionAborted
-from kcluster.old_names.renamed import OldConsumerArgumentNames
 from kcluster.wire.records.batches import BatchHeader, Record
 from kcluster.wire.records.search import RecordSearch
 
@@ -113,7 +112,6 @@ class ConsumerBase(ClientRunner):
         isolation_level: IsolationLevel = "read_uncommitted",
         membership: MembershipSettings | None = None,
         timeouts: Timeouts | None = None,
-        **old_names: Unpack[OldConsumerArgumentNames],
     ) -> None:
         """Connect to the Kafka cluster at `bootstrap_servers` ("host:port,host:port"), or to the
         local cluster with the name `cluster`; there, `user` can be one of its users. `security` has
@@ -432,7 +430,6 @@ class ConsumerBase(ClientRunner):
         Raises ApiError when the group refuses this member, and once for each topic or partition
         that cannot be read. The other partitions go on, and `seek` continues after damaged
         records."""
-        self._own_calls += 1
         call_timeout = CallTimeout(timeout_ms)
         core = self._core
         group = core.group

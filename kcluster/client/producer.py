@@ -21,6 +21,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics import clock
@@ -52,7 +53,6 @@ from kcluster.client_core.producer_partitions import (
 )
 from kcluster.client_core.topic_view import TopicView
 from kcluster.errors import ApiError, ArgumentError
-from kcluster.old_names.overrides import flush_for_block, flush_for_close
 
 if TYPE_CHECKING:
     from kcluster.client.consumer import Consumer
@@ -172,9 +172,7 @@ class Producer(ProducerMethods):
             return  # The program has closed it, or it belongs to the parent of this process.
         try:
             if kind is None:
-                flush = flush_for_block(self, CLOSE_S)
-                outcome = flush.attempt()
-                self._run(self._deliver_after_flush(flush, outcome))
+                self._deliver(self.flush, CLOSE_S)
         finally:
             self.close()
 
@@ -187,13 +185,19 @@ class Producer(ProducerMethods):
         are dropped, and the logger `kcluster` says so. It also names an unread failure."""
         try:
             if timeout is not None and not (self._is_forked_copy or self._is_closed):
-                began = clock.monotonic()
-                flush = flush_for_close(self, timeout)
-                outcome = flush.attempt()
-                spent = clock.monotonic() - began
-                self._run(self._deliver_after_flush(flush, outcome, timeout, spent=spent))
+                self._deliver(partial(self.flush, timeout), timeout)
         finally:
             self._close_and_note_losses("call close(timeout=10), or end a `with` block normally")
+
+    def _deliver(self, flush: Callable[[], object], timeout: float) -> None:
+        """Call `flush`, and deliver what it leaves, even if a program's override of it fails."""
+        began_s = clock.monotonic()
+        try:
+            flush()
+        except Exception:
+            self._run(self._deliver_rest(timeout, began_s))
+            raise
+        self._run(self._deliver_rest(timeout, began_s))
 
     def transaction(self) -> Transaction:
         """A transaction, for use in a `with` statement.

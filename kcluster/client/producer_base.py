@@ -8,8 +8,9 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 from random import Random
-from typing import TYPE_CHECKING, Any, Final, Literal, Self, TypeAlias, Unpack
+from typing import TYPE_CHECKING, Any, Final, Literal, Self, TypeAlias
 
+from kcluster.basics import clock
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import pluralize
 from kcluster.client.argument_checks import INT64_MAX, ArgumentChecker, checks_arguments
@@ -36,8 +37,6 @@ from kcluster.client_core.producer import (
     ProducerSettings,
 )
 from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput
-from kcluster.old_names.overrides import OverridableMethod
-from kcluster.old_names.renamed import OldProducerArgumentNames
 from kcluster.wire.records.compression import Compression
 
 if TYPE_CHECKING:
@@ -144,7 +143,6 @@ class ProducerBase(ClientRunner):
         transaction_timeout_ms: int = DEFAULTS.transaction_timeout_ms,
         timeouts: Timeouts | None = None,
         allow_auto_create_topics: bool = True,
-        **old_names: Unpack[OldProducerArgumentNames],
     ) -> None:
         """Connect to the Kafka cluster at `bootstrap_servers` ("host:port,host:port"), or to the
         local cluster with the name `cluster`; there, `user` can be one of its users. `security` has
@@ -230,47 +228,26 @@ class ProducerBase(ClientRunner):
                     event.is_told = True
                     raise ApiError(event.code, event.message)
 
-    def _deliver_all(self, timeout: float = CLOSE_S, *, spent: float = 0) -> Waiting[None]:
-        """Flush at the end of a producer, also the records that callbacks send meanwhile. Raises
-        ApiError if a record may not have been written. `spent` says how many seconds of `timeout`
-        the caller's own flush has taken."""
-        deadline = Deadline(max(timeout - spent, 0) * 1000)
+    def _deliver_rest(self, timeout: float, began_s: float) -> Waiting[None]:
+        """Deliver what `flush` has left at the end of a producer: an override may have returned
+        early, and callbacks may have sent more records.
+
+        `timeout` counts from the monotonic time `began_s`. Raises ApiError if a record may not have
+        been written."""
+        deadline = Deadline((began_s + timeout - clock.monotonic()) * 1000)
         while (yield from self._impl_flush(deadline.left_ms / 1000)):
             if not self._core.unfinished_count():
                 self.raise_failure()
                 return
             if deadline.is_over:
                 break
-        raise _delivery_timeout(timeout)
-
-    def _deliver_after_flush(
-        self,
-        flush: OverridableMethod,
-        outcome: object,
-        timeout: float = CLOSE_S,
-        *,
-        spent: float = 0,
-    ) -> Waiting[None]:
-        """Deliver what `flush` has left, and then raise its error if it has one. `outcome` is its
-        result or its error. An override may send records of its own, and may return None."""
-        has_failed = outcome is False or isinstance(outcome, Exception)
-        if not (has_failed and flush.has_reached_client):
-            yield from self._deliver_all(timeout, spent=spent)
-        if outcome is False:
-            raise _delivery_timeout(timeout)
-        if not flush.is_callable:
-            log_note(
-                f"{type(self).__name__} has delivered its records without calling its flush:"
-                f" {outcome}. Give that method the parameters (self, timeout=60)."
-            )
-        elif isinstance(outcome, Exception):
-            raise outcome
+        message = f"some records were not acknowledged within {timeout:g} s"
+        raise ApiError(ErrorCode.REQUEST_TIMED_OUT, message)
 
     def _impl_flush(self, timeout: float = CLOSE_S) -> Waiting[bool]:
         """Send all buffered records, and wait until each is acknowledged or has failed.
 
         Returns False when `timeout` seconds were over first."""
-        self._own_calls += 1
         call_timeout = CallTimeout(timeout * 1000)
         core = self._core
         core.flush(self._now_ms())
@@ -330,8 +307,3 @@ class ProducerBase(ClientRunner):
         """Return this producer for kcluster's own code, which reports lost records itself."""
         self._notes_losses = False
         return self
-
-
-def _delivery_timeout(timeout: float) -> ApiError:
-    message = f"some records were not acknowledged within {timeout:g} s"
-    return ApiError(ErrorCode.REQUEST_TIMED_OUT, message)

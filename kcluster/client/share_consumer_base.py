@@ -9,7 +9,7 @@ import dataclasses
 import re
 from collections import deque
 from collections.abc import Callable
-from typing import Final, Literal, TypeAlias, Unpack, cast
+from typing import Final, Literal, TypeAlias, cast
 
 from kcluster.basics.forks import used_after_fork_error
 from kcluster.basics.partitions import TopicPartition
@@ -33,7 +33,6 @@ from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.share_consumer import ShareConsumerCore, ShareSettings
 from kcluster.client_core.share_records import AcknowledgeResult, AcquiredRecord
 from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput, UsageError
-from kcluster.old_names.renamed import OldShareConsumerArgumentNames
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 
 IMPLICIT: Final = "implicit"
@@ -67,7 +66,6 @@ class ShareConsumerBase(ClientRunner):
         max_records: int | None = None,
         on_acknowledged: Callable[[AcknowledgeResult], None] | None = None,
         timeouts: Timeouts | None = None,
-        **old_names: Unpack[OldShareConsumerArgumentNames],
     ) -> None:
         """Join the share group `group_id`, and read `topics`.
 

@@ -334,7 +334,3 @@ class AdminCore:
         running.operation.close()
         self._deadlines.pop(running, None)
         running.end(result, error)
-
-
-# Old names; see kcluster/old_names.
-Ask = SendRequest

@@ -34,12 +34,7 @@ from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.client_core.argument_types import isolation_level_code
 from kcluster.client_core.assigned_partition import AssignedPartition, LeaderEpochHistory
 from kcluster.client_core.consumer_settings import ConsumerSettings
-from kcluster.client_core.consumer_types import (
-    ConsumerRecord,
-    OffsetSpec,
-    OffsetSpecType,
-    ReadProgress,
-)
+from kcluster.client_core.consumer_types import ConsumerRecord, ReadProgress
 from kcluster.client_core.exchange import (
     ASK_AGAIN,
     NOT_THE_LEADER,
@@ -54,6 +49,7 @@ from kcluster.client_core.fetch_requests import (
     fetch_request,
 )
 from kcluster.client_core.fetched_batch import OLD_FORMAT, OLD_FORMAT_TEXT, FetchedBatch
+from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.client_core.partition_requests import (
     LIST_OFFSETS_VERSION,
     list_offsets_request,

@@ -8,8 +8,6 @@ from dataclasses import dataclass
 import msgspec
 
 from kcluster.basics.partitions import TopicPartition
-from kcluster.client_core.offset_spec import OffsetSpec as OffsetSpec  # noqa: PLC0414 - its old path
-from kcluster.client_core.offset_spec import OffsetSpecType as OffsetSpecType  # noqa: PLC0414
 from kcluster.wire.records.batches import Header, Record
 
 

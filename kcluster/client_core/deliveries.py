@@ -15,7 +15,6 @@ from dataclasses import dataclass, field
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client_core.producer_id import NO_PRODUCER
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.old_names.renamed import OldBatchAliases, OldDeliveryAliases
 from kcluster.wire.records.batches import BatchBuilder, read_records
 
 
@@ -45,7 +44,7 @@ class FailedBatch:
     """Whether the program has read this error."""
 
 
-class ProducerBatch(OldBatchAliases):
+class ProducerBatch:
     """Records of one partition that are sent together."""
 
     __slots__ = (
@@ -111,7 +110,7 @@ class ProducerBatch(OldBatchAliases):
         self.builder = self.payload = None
 
 
-class Delivery(OldDeliveryAliases):
+class Delivery:
     """The result of `Producer.send`: whether one record has been written, and where."""
 
     __slots__ = ("_batch", "_index")
@@ -173,7 +172,3 @@ class Delivery(OldDeliveryAliases):
             first, second = batch.parts
             batch, index = (first, index) if index < first.count else (second, index - first.count)
         return (None if batch is None else batch.outcome), index
-
-
-# Old names; see kcluster/old_names.
-Batch = ProducerBatch

@@ -448,7 +448,3 @@ class BrokerExchange(PendingRequests):
                 del self._pending[correlation]
                 self._silent.add(pending.broker_id)
                 pending.done(None, now_ms)
-
-
-# Old names; see kcluster/old_names.
-Patience = Timeouts

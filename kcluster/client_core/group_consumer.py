@@ -457,8 +457,3 @@ class GroupConsumerCore:
         self._descriptions = self.exchange.descriptions
         missing = self.exchange.missing_topic_errors(self.membership.topics, self._missing, now_ms)
         self.consumer.problems += [(None, error) for error in missing]
-
-
-# Old names; see kcluster/old_names.
-Assigned = PartitionsAssigned
-Revoked = PartitionsRevoked

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from msgspec.structs import replace
 
@@ -32,7 +32,7 @@ def parse_listings(broker: int, response: ls.ListGroupsResponse) -> list[r.Group
     return [
         r.GroupListing(
             group=group.group_id,
-            state=group.group_state,
+            state=cast("r.GroupState", group.group_state),
             protocol_type=group.protocol_type,
             type=group.group_type.lower(),
             coordinator=broker,

@@ -280,7 +280,3 @@ class PendingRequests:
         correlation = self._next_correlation
         self._next_correlation = correlation % 0x7FFFFFFF + 1
         return correlation
-
-
-# Old names; see kcluster/old_names.
-Patience = Timeouts

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from kcluster.errors import InvalidInput
-from kcluster.old_names.renamed import accepts_old_names
 from kcluster.wire.records.compression import Compression
 
 
-@accepts_old_names
 @dataclass(frozen=True, slots=True)
 class ProducerSettings:
     """The settings of a producer. The names of Kafka's settings are in parentheses."""
@@ -46,15 +43,6 @@ class ProducerSettings:
     min_isr_retries: int | None = None
     """How often a batch is sent again after NOT_ENOUGH_REPLICAS. With None, and after other
     retriable errors, only `delivery_timeout_ms` ends the attempts (`retries`)."""
-
-    # These are the old names of two fields. Type checkers see them as further arguments.
-    if TYPE_CHECKING:
-        is_idempotent: bool = True
-        delivery_ms: int = 60_000
-    else:
-        # In Python 3.14, a dataclass with slots needs a function here, and no `attrgetter`.
-        is_idempotent = property(lambda self: self.enable_idempotence)
-        delivery_ms = property(lambda self: self.delivery_timeout_ms)
 
     def __post_init__(self) -> None:
         if self.transactional_id == "":

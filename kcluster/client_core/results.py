@@ -5,16 +5,15 @@ They have no error codes: when the cluster refuses a request, the method raises 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
+from typing import Final, Literal, TypeAlias
 
 import msgspec
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import join_truncated
 from kcluster.client_core.argument_types import BrokerLike, Configs
-from kcluster.old_names.renamed import accepts_old_names
 
 SHARE: Final = "share"
 """The type of share groups (KIP-932)."""
@@ -118,7 +117,6 @@ class Topic(msgspec.Struct, frozen=True):
         return self.name
 
 
-@accepts_old_names
 @dataclass(frozen=True)
 class NewTopic:
     """A topic for `Admin.create_topics`. -1 stands for the cluster's default."""
@@ -126,22 +124,10 @@ class NewTopic:
     name: str
     num_partitions: int = -1
     replication_factor: int = -1
-    configs: Mapping[str, Any] = field(default_factory=dict)
+    configs: Configs = field(default_factory=dict)
     """Configs by Kafka's names. A value is text, a number or a bool."""
-    assignments: Sequence[Any] = ()
+    assignments: Sequence[Sequence[BrokerLike]] = ()
     """The brokers of each partition, in place of `num_partitions` and `replication_factor`."""
-
-    # These are the old names of two fields. Type checkers see them as further arguments.
-    if TYPE_CHECKING:
-        partitions: int = -1
-        replicas: int = -1
-    else:
-        partitions = property(lambda self: self.num_partitions)
-        replicas = property(lambda self: self.replication_factor)
-        # The checks of arguments use these types. Type checkers see `Any` in them, so that a
-        # program can read back the `str` and the `list[int]` that it has put in.
-        configs: Configs
-        assignments: Sequence[Sequence[BrokerLike]]
 
     @property
     def _topic_name(self) -> str:
@@ -270,12 +256,6 @@ class GroupListing(msgspec.Struct, frozen=True):
     coordinator: int
     """The id of the broker that coordinates the group."""
 
-    if TYPE_CHECKING:  # The constructor takes any `str` as the state.
-
-        def __init__(
-            self, group: str, state: str, protocol_type: str, type: str, coordinator: int
-        ) -> None: ...
-
     @property
     def _group_id(self) -> str:
         return self.group
@@ -388,25 +368,6 @@ class Group(msgspec.Struct, frozen=True):
     """In the state NotReady: the source topics that do not exist, or else the missing internal
     topics."""
 
-    if TYPE_CHECKING:  # The constructor takes any `str` as the state.
-
-        def __init__(
-            self,
-            group: str,
-            state: str,
-            protocol_type: str,
-            protocol: str,
-            coordinator: int,
-            members: list[GroupMember],
-            partitions: list[GroupOffset] = ...,
-            type: str = ...,
-            epoch: int | None = ...,
-            assignment_epoch: int | None = ...,
-            are_members_known: bool = ...,
-            topology: list[Subtopology] = ...,
-            missing_topics: list[str] = ...,
-        ) -> None: ...
-
     @property
     def is_active(self) -> bool:
         """Whether the group has members."""
@@ -449,12 +410,6 @@ class TransactionListing(msgspec.Struct, frozen=True):
     coordinator: int
     """The id of the broker that is the transaction coordinator."""
 
-    if TYPE_CHECKING:  # The constructor takes any `str` as the state.
-
-        def __init__(
-            self, transactional_id: str, state: str, producer_id: int, coordinator: int
-        ) -> None: ...
-
 
 class Transaction(msgspec.Struct, frozen=True):
     """A transactional id, as its transaction coordinator knows it."""
@@ -471,20 +426,6 @@ class Transaction(msgspec.Struct, frozen=True):
     """The id of the broker that is the transaction coordinator."""
     partitions: list[TopicPartition]
     """The partitions that have no marker of the open transaction yet, sorted."""
-
-    if TYPE_CHECKING:  # The constructor takes any `str` as the state.
-
-        def __init__(
-            self,
-            transactional_id: str,
-            state: str,
-            producer_id: int,
-            producer_epoch: int,
-            timeout_ms: int,
-            started_ms: int | None,
-            coordinator: int,
-            partitions: list[TopicPartition],
-        ) -> None: ...
 
     @property
     def is_open(self) -> bool:

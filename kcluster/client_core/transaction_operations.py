@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.client_core import results as r
@@ -79,7 +79,10 @@ def _list_ids(states: Iterable[r.TransactionState] = ()) -> Operation[list[r.Tra
     responses = yield from send_to_all_coordinators(TRANSACTIONS, request)
     listings = [
         r.TransactionListing(
-            state.transactional_id, state.transaction_state, state.producer_id, broker
+            transactional_id=state.transactional_id,
+            state=cast("r.TransactionState", state.transaction_state),
+            producer_id=state.producer_id,
+            coordinator=broker,
         )
         for broker, response in responses
         for state in response.transaction_states
@@ -170,7 +173,7 @@ def _to_transaction(state: dt.TransactionState, coordinator: int) -> r.Transacti
     is_open = state.transaction_state in OPEN_STATES
     return r.Transaction(
         transactional_id=state.transactional_id,
-        state=state.transaction_state,
+        state=cast("r.TransactionState", state.transaction_state),
         producer_id=state.producer_id,
         producer_epoch=state.producer_epoch,
         timeout_ms=state.transaction_timeout_ms,

@@ -46,11 +46,6 @@ from kcluster.cluster.faults import Faults, InjectedFault
 from kcluster.cluster.topic import Topic
 from kcluster.cluster.user_warnings import DEFERRED_WARNINGS, warn_caller
 from kcluster.errors import UsageError
-from kcluster.old_names.renamed import (
-    OldAsyncClusterAliases,
-    OldAsyncFaultAliases,
-    OldFaultAliases,
-)
 from kcluster.supervisor_client.client_settings import ClientSettings
 from kcluster.wire.security import Security
 
@@ -206,7 +201,7 @@ def _with_arguments_of(
     return lambda initialize: initialize
 
 
-class AsyncCluster(OldAsyncClusterAliases):
+class AsyncCluster:
     """A cluster of this program, for programs with an event loop. See `Cluster`."""
 
     @_with_arguments_of(Cluster)
@@ -390,7 +385,7 @@ class AsyncFaults:
     disk = _wrap_fault_method(Faults.disk)
 
 
-class AsyncInjectedFault(OldFaultAliases, OldAsyncFaultAliases):
+class AsyncInjectedFault:
     """A fault that was injected into an `AsyncCluster`. See `InjectedFault`."""
 
     def __init__(self, fault: InjectedFault, runner: _ThreadRunner) -> None:
@@ -436,10 +431,6 @@ def _for_blocking_cluster(faults: Any) -> Any:
     if isinstance(faults, Iterable) and not isinstance(faults, str):
         return list(map(_for_blocking_cluster, faults))
     return faults._blocking_fault if isinstance(faults, AsyncInjectedFault) else faults
-
-
-AsyncBegunFault = AsyncInjectedFault
-"""The old name of `AsyncInjectedFault`."""
 
 
 class AsyncTopic:

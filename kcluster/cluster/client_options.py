@@ -9,8 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, TypedDict
 
-from kcluster.old_names import renamed
-
 if TYPE_CHECKING:
     from kcluster import client
     from kcluster.client.consumer_base import Callback
@@ -27,7 +25,7 @@ class ClientOptions(TypedDict, total=False):
     timeouts: client.Timeouts | None
 
 
-class ProducerOptions(ClientOptions, renamed.OldProducerArgumentNames, total=False):
+class ProducerOptions(ClientOptions, total=False):
     settings: client.ProducerSettings | None
     acks: Acks
     compression_type: CompressionName | client.Compression | None
@@ -40,7 +38,7 @@ class ProducerOptions(ClientOptions, renamed.OldProducerArgumentNames, total=Fal
     allow_auto_create_topics: bool
 
 
-class ConsumerOptions(ClientOptions, renamed.OldConsumerArgumentNames, total=False):
+class ConsumerOptions(ClientOptions, total=False):
     settings: client.ConsumerSettings | None
     group_id: GroupLike | None
     auto_offset_reset: OffsetReset | None
@@ -55,7 +53,7 @@ class ConsumerOptions(ClientOptions, renamed.OldConsumerArgumentNames, total=Fal
     membership: client.MembershipSettings | None
 
 
-class ShareConsumerOptions(ClientOptions, renamed.OldShareConsumerArgumentNames, total=False):
+class ShareConsumerOptions(ClientOptions, total=False):
     settings: client.ShareSettings | None
     group_id: GroupLike
     acknowledgement: Acknowledgement
@@ -63,6 +61,6 @@ class ShareConsumerOptions(ClientOptions, renamed.OldShareConsumerArgumentNames,
     on_acknowledged: Callable[[client.AcknowledgeResult], None] | None
 
 
-class AdminOptions(ClientOptions, renamed.OldArgumentNames, total=False):
+class AdminOptions(ClientOptions, total=False):
     timeout: float | None
     timeout_ms: int

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, Self, Unpack, cast
 
 import msgspec
 
-from kcluster.basics.forks import not_copyable_error, watch_for_fork
+from kcluster.basics.forks import not_copyable_error
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client.admin import Admin
 from kcluster.client.argument_checks import checks_arguments, checks_selection
@@ -70,14 +70,6 @@ from kcluster.errors import ArgumentError
 from kcluster.observe.clients import client_requests, connected_clients, producer_connections
 from kcluster.observe.diagnosis.problems import ENDED
 from kcluster.observe.snapshot import ClusterSnapshot
-from kcluster.old_names.renamed import (
-    REQUIRED,
-    OldClusterAliases,
-    OldGroupName,
-    OldReplicasName,
-    OldSnapshotName,
-    OldTopicArgumentNames,
-)
 from kcluster.processes.datadir import certificates
 from kcluster.processes.datadir.journal import read_events
 from kcluster.processes.datadir.snapshot_files import Snapshot, delete_snapshot, list_snapshots
@@ -115,7 +107,7 @@ class Attachment:
     schemas: Path | None = None
 
 
-class Cluster(OldClusterAliases):
+class Cluster:
     """A local cluster that belongs to this program.
 
     It runs when the constructor returns. It ends with `close`, at the end of a `with` block, or
@@ -241,7 +233,6 @@ class Cluster(OldClusterAliases):
         self._reassignments = Reassignments(self._connection)
         self._scenarios: tuple[Chaos, ...] = ()
         """The scenarios that `chaos` has started since the last repair or reset."""
-        watch_for_fork(self)
 
     @classmethod
     def _from_spec(cls, spec: ClusterSpec) -> Self:
@@ -337,7 +328,6 @@ class Cluster(OldClusterAliases):
         config: Mapping[str, Any] | None = None,
         *,
         replication_factor: int | None = None,
-        **old_names: Unpack[OldTopicArgumentNames],
     ) -> Topic:
         """Return the topic of this name, and create it if it does not exist.
 
@@ -446,7 +436,6 @@ class Cluster(OldClusterAliases):
         topic: TopicLike | None = None,
         group_id: GroupLike | None = None,
         transactional_id: str | None = None,
-        **old_names: Unpack[OldGroupName],
     ) -> None:
         """Create an ACL that allows an operation to a user, such as `allow("alice", "read",
         topic="orders")`. A name that ends with `*` is a prefix."""
@@ -466,7 +455,6 @@ class Cluster(OldClusterAliases):
         topic: TopicLike | None = None,
         group_id: GroupLike | None = None,
         transactional_id: str | None = None,
-        **old_names: Unpack[OldGroupName],
     ) -> None:
         """Create an ACL that denies an operation to a user. It takes the arguments of `allow`."""
         names: dict[str, Any] = {
@@ -634,9 +622,7 @@ class Cluster(OldClusterAliases):
             warn_caller(done.warning)
 
     @checks_selection
-    def evict(
-        self, group_id: GroupLike = REQUIRED, *members: str, **old_names: Unpack[OldGroupName]
-    ) -> list[str]:
+    def evict(self, group_id: GroupLike, *members: str) -> list[str]:
         """Remove these members from a group, or all, and return their member ids.
 
         A member is named by its member id or its instance id. See `Admin.remove_members`. A group
@@ -770,7 +756,6 @@ class Cluster(OldClusterAliases):
         dry_run: bool = False,
         wait: bool = True,
         timeout: float = REASSIGN_S,
-        **old_names: Unpack[OldReplicasName],
     ) -> list[Move]:
         """Move replicas of these topics and partitions, or of all, and return the moves.
 
@@ -851,10 +836,9 @@ class Cluster(OldClusterAliases):
     @checks_arguments
     def wait_for_group(
         self,
-        group_id: GroupLike = REQUIRED,
+        group_id: GroupLike,
         members: int = 1,
         timeout: float | None = None,
-        **old_names: Unpack[OldGroupName],
     ) -> Group:
         """Wait until the consumer group is stable and has this number of members, or none.
 
@@ -866,11 +850,10 @@ class Cluster(OldClusterAliases):
     @checks_arguments
     def wait_for_no_lag(
         self,
-        group_id: GroupLike = REQUIRED,
+        group_id: GroupLike,
         timeout: float | None = None,
         *,
         topics: Topics = (),
-        **old_names: Unpack[OldGroupName],
     ) -> Group:
         """Wait until the group has committed all records of its topics.
 
@@ -952,7 +935,7 @@ class Cluster(OldClusterAliases):
         return name
 
     @checks_arguments
-    def restore(self, name: str = REQUIRED, **old_names: Unpack[OldSnapshotName]) -> None:
+    def restore(self, name: str) -> None:
         """Bring the cluster back to the state of a snapshot, which can be used again.
 
         Clients lose their connections, and continue in the restored cluster. Only producers with a
@@ -971,7 +954,7 @@ class Cluster(OldClusterAliases):
             _warn(warning)
 
     @checks_arguments
-    def delete_snapshot(self, name: str = REQUIRED, **old_names: Unpack[OldSnapshotName]) -> None:
+    def delete_snapshot(self, name: str) -> None:
         """Delete a snapshot. The cluster keeps its data. Raises NotFound for an unknown name."""
         delete_snapshot(permit_deletion(self.directory, "snapshot rm", self._caller), name)
 
@@ -1018,7 +1001,3 @@ def _choose_name(name: str | None, directory: str | Path | None) -> str:
         cluster_file = read_cluster(Path(directory))
         name = cluster_file.name if cluster_file else None
     return name or f"python-{os.getpid()}-{next(_numbers)}"
-
-
-# Old names; see kcluster/old_names.
-Role = RoleSelector

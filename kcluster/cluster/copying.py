@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from contextvars import ContextVar
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Protocol, Unpack
+from typing import TYPE_CHECKING, Final, Protocol, TypedDict, Unpack
 
 from kcluster.client.argument_checks import ArgumentChecker
 from kcluster.client_core.argument_types import Configs, Topics
 from kcluster.errors import ArgumentError
-from kcluster.old_names.renamed import OldReplicasName
 
 if TYPE_CHECKING:
     from kcluster.client.security.settings import ClientSecurity
@@ -27,7 +26,7 @@ class NamedCluster(Protocol):
     def name(self) -> str: ...
 
 
-class CopyOptions(OldReplicasName, total=False):
+class CopyOptions(TypedDict, total=False):
     """The options of `kcluster copy`, in the arguments of `Cluster.copy`."""
 
     last: int | None

@@ -32,7 +32,6 @@ from kcluster.client_core.argument_types import (
 from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.cluster.user_warnings import warn_caller
 from kcluster.errors import InvalidInput, NotFound
-from kcluster.old_names.renamed import OldFaultAliases
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.faults import ActiveFault, ClientFault, DiskFault, Fault, parse_link
@@ -47,7 +46,7 @@ Side: TypeAlias = BrokerLike | str | Iterable[BrokerLike | str]
 POLL_S: Final = 0.01
 
 
-class InjectedFault(OldFaultAliases):
+class InjectedFault:
     """A fault that a method of `cluster.fault` has injected."""
 
     def __init__(self, active_fault: ActiveFault, command: Command) -> None:
@@ -123,10 +122,6 @@ class InjectedFault(OldFaultAliases):
 
     def __exit__(self, *_: object) -> None:
         self.heal()
-
-
-BegunFault = InjectedFault
-"""The old name of `InjectedFault`."""
 
 
 class Faults:

@@ -105,7 +105,7 @@ class LocalConnection(ClusterConnection):
 
     def client_arguments(self, bootstrap: str, settings: Mapping[str, Any]) -> dict[str, Any]:
         if self.security == Security() and "user" not in settings:
-            return {"where": bootstrap}
+            return {"bootstrap_servers": bootstrap}
         # A client that gets the name has full access, like kcluster's commands, or the access of
         # `user`.
         return {"cluster": self.name}

@@ -20,12 +20,12 @@ from kcluster.client_core.argument_types import (
     PartitionLike,
     partition_number,
 )
-from kcluster.client_core.consumer_types import ConsumerRecord, OffsetSpec, OffsetSpecType
+from kcluster.client_core.consumer_types import ConsumerRecord
+from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.cluster.process_lookup import find_partition
 from kcluster.cluster.reset import topic_exists_error
 from kcluster.cluster.user_warnings import warn_caller
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, check_choice
-from kcluster.old_names.renamed import OldForkAliases
 
 if TYPE_CHECKING:
     from kcluster.client_core.deliveries import Delivery
@@ -62,7 +62,7 @@ class ClusterOfTopic(Protocol):
     def clients(self) -> dict[int, list[ClientConnection]]: ...
 
 
-class Topic(ProcessBound, OldForkAliases):
+class Topic(ProcessBound):
     """A topic to which a test writes records, and from which it reads them.
 
     `Cluster.topic` creates it."""

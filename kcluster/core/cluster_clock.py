@@ -67,18 +67,6 @@ class ClusterClock:
                 return max(cluster_ms - self._sums[number], at_ms + 1)
         return cluster_ms
 
-    # `Cluster.image` returns this class, so programs may use the old names.
-    advanced = with_jump
-    at = to_cluster_ms
-
-    def real_ms(self, shown_ms: int) -> int:
-        """The old name of `to_real_ms`."""
-        return self.to_real_ms(shown_ms)
-
 
 REAL_TIME: Final = ClusterClock()
 """The clock of a cluster that nobody has moved."""
-
-
-# Old names; see kcluster/old_names.
-Jump = ClockJump

@@ -41,6 +41,8 @@ ServerState: TypeAlias = ProcessStateName | Literal["fenced", "gone", "unknown"]
 
 
 class ReplicaStatus(msgspec.Struct, frozen=True, gc=False):
+    """One replica of a partition. Its offsets are None if its broker has not reported them."""
+
     broker: int
     role: ReplicaRole
     log_start: int | None = None
@@ -54,16 +56,21 @@ class ReplicaStatus(msgspec.Struct, frozen=True, gc=False):
     segments: list[tuple[int, int]] = []
     """(base offset, bytes) of each segment, oldest first. The last one is the active segment."""
     problem: str = ""
+    """Why the log is offline; empty if it is not."""
 
 
 class PartitionStatus(msgspec.Struct, frozen=True, gc=False):
+    """The leader, the ISR and the replicas of one partition."""
+
     topic: str
     partition: int
     leader: int
-    """-1 when there is none."""
+    """The id of the leader's broker, or -1 when there is no leader."""
     leader_epoch: int
     isr: list[int]
+    """The brokers whose replicas are in sync."""
     elr: list[int]
+    """The eligible leader replicas: they have left the ISR, but have all committed records."""
     replicas: list[ReplicaStatus]
     """In the order of the assignment, the preferred leader first."""
     topic_id: str = ""
@@ -72,6 +79,7 @@ class PartitionStatus(msgspec.Struct, frozen=True, gc=False):
     adding: list[int] = []
     """Replicas that a reassignment adds, until it is complete."""
     removing: list[int] = []
+    """Replicas that a reassignment removes when it is complete."""
     last_stable_offset: int | None = None
     """Consumers with read_committed read up to here. None when the leader's state is not known."""
     held_back: HeldBack | None = None
@@ -147,8 +155,11 @@ class PartitionStatus(msgspec.Struct, frozen=True, gc=False):
 
 
 class BrokerStatus(msgspec.Struct, frozen=True):
+    """The process, the registration and the logs of one broker."""
+
     id: int
     pid: int | None
+    """None when the broker has no process on this machine."""
     state: ServerState
     host: str
     port: int
@@ -156,11 +167,13 @@ class BrokerStatus(msgspec.Struct, frozen=True):
     is_fenced: bool | None = None
     """None when no metadata image could be read."""
     incarnation: int = 0
+    """A number that is higher for each new process of the broker."""
     broker_epoch: int | None = None
     rss: int = 0
     """The resident memory in bytes."""
     cpu_ms: int = 0
     starts: int = 0
+    """How often the supervisor has started the broker."""
     since_ms: int = 0
     """Wall clock time of the last change of `state`."""
     last_end: str = ""
@@ -168,10 +181,13 @@ class BrokerStatus(msgspec.Struct, frozen=True):
     leads: int = 0
     """The number of partitions that the broker leads."""
     replicas: int = 0
+    """The number of replicas that are assigned to it."""
     size: int | None = None
     """Size of its logs in bytes."""
     segments: int | None = None
+    """The number of segments in its logs. None if the broker has not reported them."""
     max_lag: int | None = None
+    """The largest lag of one of its replicas, in records."""
     counters: monitoring.BrokerCounters | None = None
     """Counters since this incarnation started. None when the broker does not respond."""
     rack: str | None = None
@@ -288,7 +304,7 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
     name: str
     health: Health
     problems: list[str]
-    """What is wrong, the worst first. The package `diagnosis` also has the way back."""
+    """What is wrong, the worst first. `kcluster status` prints the same texts."""
     cluster_id: str
     bootstrap: str
     directory: str
@@ -331,7 +347,7 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
     possible_losses: dict[str, dict[int, int]] | None = None
     """The wall clock time in ms of the last possible loss of acknowledged records, by topic and
     partition. An entry stays until the cluster stops, a snapshot is restored, or its topic is
-    deleted. None for any other Kafka, and for a cluster that an earlier release has started."""
+    deleted. None for any other Kafka."""
 
     @property
     def is_healthy(self) -> bool:

@@ -71,7 +71,7 @@ class ExistingKafkaConnection(ClusterConnection):
         if "user" in settings:
             skip_test(USERS)
         default = {} if "security" in settings else {"security": self._client_security}
-        return {"where": bootstrap, **default}
+        return {"bootstrap_servers": bootstrap, **default}
 
     def client_settings(self, user: str | None) -> ClientSettings:
         if user is not None:

@@ -14,7 +14,7 @@ import shlex
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, NoReturn, Unpack, cast
+from typing import Any, NoReturn, cast
 
 import pytest
 
@@ -26,7 +26,6 @@ from kcluster.cluster import Cluster, Topic
 from kcluster.cluster.cluster import Attachment
 from kcluster.cluster.waiting import WAIT_S, poll_until
 from kcluster.errors import UsageError
-from kcluster.old_names.renamed import OldTopicArgumentNames
 from kcluster.pytest_plugin.existing_connection import USERS, ExistingKafkaConnection, skip_test
 from kcluster.supervisor_client.deletion import Caller
 
@@ -98,7 +97,6 @@ class ExistingKafka(Cluster):
         config: Mapping[str, Any] | None = None,
         *,
         replication_factor: int | None = None,
-        **old_names: Unpack[OldTopicArgumentNames],
     ) -> Topic:
         name = cast("str", name)
         if name in self._foreign_topics:

@@ -6,13 +6,10 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import Callable
-from contextlib import closing
-from dataclasses import replace
 from typing import Any
 
 import pytest
 
-from kcluster import client as client_package
 from kcluster.client import (
     Admin,
     AsyncAdmin,
@@ -23,7 +20,6 @@ from kcluster.client import (
     OffsetSpec,
     OffsetSpecType,
     Producer,
-    ProducerSettings,
     TopicPartition,
 )
 from kcluster.client.argument_checks import ArgumentChecker
@@ -48,7 +44,6 @@ def public_methods(client: type) -> dict[str, list[str]]:
         method = inspect.unwrap(attribute)
         has_self = next(iter(inspect.signature(method).parameters), "") == "self"
         parameters = list(inspect.signature(method).parameters)[has_self:]
-        parameters = [parameter for parameter in parameters if parameter != "old_names"]
         if parameters:
             methods[name] = parameters
     return methods
@@ -231,30 +226,3 @@ def test_a_wrong_name_or_number_of_arguments_is_explained() -> None:
     with pytest.raises(ArgumentError, match="count must be int, not bool True"):
         admin.add_partitions("t", True)
     admin.close()
-
-
-def test_old_names_work_unless_they_contradict_the_new_ones() -> None:
-    timeouts = client_package.Patience(topic_ms=1)
-    old = {"is_idempotent": False, "delivery_ms": 7}
-    with closing(
-        Producer(where=NoBroker(), patience=timeouts, creates_topics=False, **old)
-    ) as producer:
-        settings = producer._core.settings
-        exchange = producer._core.exchange
-        assert exchange.timeouts is timeouts and not exchange._creates_topics
-    assert settings == ProducerSettings(enable_idempotence=False, delivery_timeout_ms=7)
-    assert settings == ProducerSettings(**old) == replace(ProducerSettings(), **old)
-    assert (settings.is_idempotent, settings.delivery_ms) == (False, 7)
-    for kind in (Producer, ProducerSettings):
-        with pytest.raises(ArgumentError, match="both delivery_timeout_ms and its old name"):
-            kind(delivery_ms=1, delivery_timeout_ms=2)
-    assert ProducerSettings(delivery_timeout_ms=7, **old) == settings
-    for kind in CLIENTS:
-        with pytest.raises(ArgumentError, match="both bootstrap_servers and its old name, where"):
-            kind("127.0.0.1:1", where="127.0.0.1:1")
-    for kind in (Consumer, AsyncConsumer):
-        assert (kind.beginnings, kind.ends) == (kind.beginning_offsets, kind.end_offsets)
-    assert client_package.Patience is client_package.Timeouts
-    assert client_package.Consumed is client_package.ConsumerRecord
-    assert client_package.Acquired is client_package.AcquiredRecord
-    assert client_package.Delivery.placed is client_package.Delivery._set_batch_position

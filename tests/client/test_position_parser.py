@@ -8,7 +8,7 @@ from datetime import datetime
 import pytest
 
 from kcluster.client.position_parser import parse_position
-from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
+from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.errors import UsageError
 
 

@@ -16,7 +16,6 @@ import pytest
 
 import kcluster
 from kcluster import client, cluster
-from kcluster.old_names.renamed import NEW_CLASS_NAMES
 from tests.programs import generate
 
 EXPORTED = {name: getattr(client, name) for name in dir(client)}
@@ -25,21 +24,12 @@ WITHOUT_CONSTRUCTOR = (client.Delivery, client.Transaction, client.AsyncTransact
 """Programs get these from a producer."""
 
 
-OLD_NAMES = {"after_fork_in_child", "beginnings", "ends", "forked", "ids", "led", "placed"}
-"""These are other names of methods."""
-
-
 def functions(kind: type) -> Iterator[tuple[str, Any]]:
     """The public methods and properties of a class, as far as they are ours."""
     for name, member in inspect.getmembers_static(kind):
         function = member.fget if isinstance(member, property) else member
         is_public = not name.startswith("_") or name.endswith("__")
-        if (
-            is_public
-            and name not in OLD_NAMES
-            and inspect.isfunction(function)
-            and "kcluster" in function.__module__
-        ):
+        if is_public and inspect.isfunction(function) and "kcluster" in function.__module__:
             yield name, function
 
 
@@ -62,9 +52,7 @@ def test_each_public_name_is_a_documented_method_or_property(name: str) -> None:
     for kind in (EXPORTED[name], EXPORTED[f"Async{name}"]):
         functions_by_name = dict(functions(kind))
         help_text = pydoc.plain(pydoc.render_doc(kind))
-        for member_name in (
-            name for name in dir(kind) if not name.startswith("_") and name not in OLD_NAMES
-        ):
+        for member_name in (name for name in dir(kind) if not name.startswith("_")):
             # Tools that only read the source need a `def` with a docstring.
             [source] = (
                 ast.parse(f"if 1:\n{inspect.getsource(functions_by_name[member_name])}")
@@ -83,25 +71,13 @@ def test_each_public_name_is_a_documented_method_or_property(name: str) -> None:
 def test_mocks_have_the_signatures_and_can_be_awaited() -> None:
     consumer = mock.create_autospec(client.Consumer, instance=True)
     consumer.poll(100, max_records=1)
-    consumer.poll(100, limit=1)
     with pytest.raises(TypeError):
         consumer.rewind(timeout=1)
     mock.create_autospec(client.Consumer).poll(consumer)
     admin = mock.create_autospec(client.AsyncAdmin, instance=True)
     asyncio.run(admin.create_topic("orders", num_partitions=3))
     admin.create_topic.assert_awaited_once_with("orders", 3)
-    asyncio.run(admin.describe_group(group="billing"))
-
-
-@pytest.mark.parametrize(
-    "name", ["Group", "GroupListing", "TransactionDescription", "TransactionListing"]
-)
-def test_the_constructor_for_type_checkers_has_the_fields_of_its_struct(name: str) -> None:
-    nodes = ast.walk(ast.parse(inspect.getsource(EXPORTED[name])))
-    [arguments] = [node.args for node in nodes if getattr(node, "name", "") == "__init__"]
-    declared = [(argument.arg, ast.unparse(argument.annotation)) for argument in arguments.args[1:]]
-    assert declared == list((EXPORTED[name].__annotations__ | {"state": "str"}).items())
-    assert len(arguments.defaults) == len(EXPORTED[name].__struct_defaults__)
+    asyncio.run(admin.describe_group(group_id="billing"))
 
 
 def test_each_class_in_a_public_signature_or_result_is_exported() -> None:
@@ -113,7 +89,7 @@ def test_each_class_in_a_public_signature_or_result_is_exported() -> None:
             if name != "__init__" or kind not in WITHOUT_CONSTRUCTOR:
                 names = EXPORTED | vars(inspect.getmodule(function))
                 parameters = typing.get_type_hints(function, localns=names)
-                hints += [hint for name, hint in parameters.items() if name != "old_names"]
+                hints += parameters.values()
         own_classes = [
             cls
             for cls in classes(hints)
@@ -127,10 +103,7 @@ def test_each_class_in_a_public_signature_or_result_is_exported() -> None:
 def test_type_checkers_see_the_same_exports(package: Any) -> None:
     module = ast.parse(inspect.getsource(package))
     block = next(statement for statement in module.body if isinstance(statement, ast.If))
-    imports = [node for node in block.body if isinstance(node, ast.ImportFrom)]
-    imported = [alias.asname for statement in imports for alias in statement.names]
-    old_names = {node.targets[0].id: node.value.id for node in block.body if node not in imports}
-    assert old_names == (NEW_CLASS_NAMES if package is client else {})
+    imported = [alias.asname for statement in block.body for alias in statement.names]
     assert sorted(imported) == sorted(package._MODULES)
     assert set(imported) <= set(dir(package))
     assert all(getattr(package, name) is not None for name in imported)

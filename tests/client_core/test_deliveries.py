@@ -31,7 +31,7 @@ def test_a_batch_that_is_too_large_is_split(
     cluster: FakeCluster, log: Log, compression: Compression, loss: float
 ) -> None:
     cluster.loss = loss
-    core = producer(cluster, compression=compression, delivery_ms=10_000_000)
+    core = producer(cluster, compression=compression, delivery_timeout_ms=10_000_000)
     called: list[Delivery] = []
     noise = cluster.rng.randbytes(60)
     sent = [
@@ -82,7 +82,7 @@ def test_after_a_split_the_batches_of_the_topic_are_smaller(cluster: FakeCluster
 
 
 def test_the_parts_of_a_batch_keep_its_deadline(cluster: FakeCluster) -> None:
-    core = producer(cluster, delivery_ms=1_000)
+    core = producer(cluster, delivery_timeout_ms=1_000)
     sent = [send(cluster, core, b"x" * 600) for _ in range(2)]
     cluster.refusals = [ErrorCode.NOT_ENOUGH_REPLICAS] * 10 + [ErrorCode.MESSAGE_TOO_LARGE]
     cluster.refusals += [ErrorCode.NOT_ENOUGH_REPLICAS] * 1_000

@@ -73,7 +73,7 @@ class Brokers:
 
 
 def producer() -> ProducerCore:
-    core = ProducerCore(BrokerExchange([1]), ProducerSettings(is_idempotent=False), Random(1))
+    core = ProducerCore(BrokerExchange([1]), ProducerSettings(enable_idempotence=False), Random(1))
     core.send("orders", b"x", timestamp_ms=0, now_ms=0)
     return core
 

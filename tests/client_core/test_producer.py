@@ -52,7 +52,7 @@ def test_no_record_is_lost_duplicated_or_reordered_while_leaders_move_and_respon
     cluster.create("orders", 2)
     cluster.loss = 0.15
     cluster.tells_leader = bool(seed % 2)
-    core = producer(cluster, batch_bytes=300, linger_ms=1, delivery_ms=10_000_000)
+    core = producer(cluster, batch_bytes=300, linger_ms=1, delivery_timeout_ms=10_000_000)
     rng = random.Random(seed)
     for i in range(400):
         send(cluster, core, b"%d" % i, partition=i % 2)
@@ -180,7 +180,7 @@ def test_a_record_fails_when_its_delivery_time_is_over() -> None:
     cluster = FakeCluster()
     cluster.create("orders", 1)
     cluster.refusals = [ErrorCode.NOT_ENOUGH_REPLICAS] * 100_000
-    core = producer(cluster, delivery_ms=1000)
+    core = producer(cluster, delivery_timeout_ms=1000)
     send(cluster, core, b"1")
     finish(cluster, core)
     assert [event.code for event in core.events if isinstance(event, FailedBatch)] == [
@@ -201,7 +201,7 @@ def test_a_missing_topic_is_reported() -> None:
 
 def test_each_record_waits_until_its_own_deadline_for_a_description_of_its_topic() -> None:
     cluster = FakeCluster()
-    core = producer(cluster, delivery_ms=1_000)
+    core = producer(cluster, delivery_timeout_ms=1_000)
     begin_ms = cluster.now_ms
     send(cluster, core, b"1")
     cluster.now_ms += 400
@@ -387,7 +387,7 @@ def test_a_long_outage_costs_few_requests() -> None:
     cluster = FakeCluster()
     cluster.create("orders", 1)
     cluster.refusals = [ErrorCode.NOT_ENOUGH_REPLICAS] * 10_000
-    core = producer(cluster, delivery_ms=60_000)
+    core = producer(cluster, delivery_timeout_ms=60_000)
     send(cluster, core, b"1")
     finish(cluster, core)
     assert cluster.now_ms >= 60_000
@@ -397,7 +397,7 @@ def test_a_long_outage_costs_few_requests() -> None:
 def test_a_new_leader_ends_the_pause() -> None:
     cluster = FakeCluster()
     cluster.create("orders", 1)
-    core = producer(cluster, delivery_ms=600_000)
+    core = producer(cluster, delivery_timeout_ms=600_000)
     [log] = cluster.logs.values()
     log.leader = NO_LEADER
     send(cluster, core, b"1")

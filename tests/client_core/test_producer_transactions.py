@@ -115,7 +115,7 @@ def test_each_transaction_counts_once_while_everything_moves_and_is_lost(seed: i
     cluster = FakeTransactionCoordinator(seed, protocol=1 + seed % 2)
     cluster.create("orders", 2)
     cluster.loss = 0.1
-    producer = Producer(cluster, batch_bytes=200, linger_ms=1, delivery_ms=20_000)
+    producer = Producer(cluster, batch_size=200, linger_ms=1, delivery_timeout_ms=20_000)
     expected_numbers: list[int] = []
     for number in range(40):
         draw = cluster.rng.random()
@@ -172,7 +172,7 @@ def test_offsets_and_records_stay_together_while_everything_moves_and_is_lost(se
     cluster = FakeTransactionCoordinator(seed, protocol=1 + seed % 2)
     cluster.create("orders", 2)
     cluster.loss = 0.1
-    producer = Producer(cluster, linger_ms=1, delivery_ms=20_000)
+    producer = Producer(cluster, linger_ms=1, delivery_timeout_ms=20_000)
     for number in range(40):
         if cluster.rng.random() < 0.2:
             cluster.coordinator = cluster.rng.choice([1, 2, 3])
@@ -365,7 +365,7 @@ def test_a_slow_transaction_is_told_from_a_second_producer(
 def test_a_commit_without_a_response_is_not_called_aborted(
     cluster: FakeTransactionCoordinator,
 ) -> None:
-    producer = Producer(cluster, delivery_ms=2_000)
+    producer = Producer(cluster, delivery_timeout_ms=2_000)
     producer.begin()
     producer.send(b"1")
     producer.flush()
@@ -378,7 +378,7 @@ def test_a_commit_without_a_response_is_not_called_aborted(
 def test_a_commit_whose_partitions_cannot_be_added_aborts(
     cluster: FakeTransactionCoordinator,
 ) -> None:
-    producer = Producer(cluster, delivery_ms=2_000)
+    producer = Producer(cluster, delivery_timeout_ms=2_000)
     producer.begin()
     producer.send(b"1")
     cluster.errors["AddPartitionsToTxn"] = [ErrorCode.CONCURRENT_TRANSACTIONS] * 150
@@ -458,4 +458,4 @@ def test_a_transactional_producer_needs_acknowledgements() -> None:
     with pytest.raises(UsageError, match="acks='all'"):
         ProducerSettings(transactional_id="billing", acks=1)
     with pytest.raises(UsageError, match="enable_idempotence=True"):
-        ProducerSettings(transactional_id="billing", is_idempotent=False)
+        ProducerSettings(transactional_id="billing", enable_idempotence=False)

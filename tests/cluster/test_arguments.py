@@ -42,8 +42,6 @@ OPTIONS = {"options": KillOptions, "role": RoleSelector}
 def wrong_calls(method: Callable[..., Any]) -> Iterator[tuple[str, list[Any], dict[str, Any]]]:
     """Yield the name of each argument, and the arguments of a call in which that one is wrong."""
     for position, (name, parameter) in enumerate(inspect.signature(method).parameters.items()):
-        if name == "old_names":
-            continue
         if parameter.kind is parameter.VAR_POSITIONAL:
             first = "billing" if method.__name__ == "evict" else 1
             yield name, [*[first] * position, object()], {}

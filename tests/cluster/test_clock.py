@@ -35,7 +35,7 @@ def right_clock(used_cluster: Cluster) -> Iterator[None]:
 
 @pytest.mark.extended
 def test_records_are_deleted_after_seven_days(cluster: Cluster) -> None:
-    orders = cluster.topic("orders", partitions=2, config={"retention.ms": 7 * DAY_MS})
+    orders = cluster.topic("orders", num_partitions=2, config={"retention.ms": 7 * DAY_MS})
     orders.send("old", partition=0)
     cluster.advance(days=6)
     orders.send("new", partition=1)
@@ -97,7 +97,7 @@ def test_log_append_time_is_the_time_of_the_cluster(cluster: Cluster) -> None:
 
 
 def test_the_command_lists_what_has_happened(cluster: Cluster) -> None:
-    orders = cluster.topic("orders", partitions=2, config={"retention.ms": 7 * DAY_MS})
+    orders = cluster.topic("orders", num_partitions=2, config={"retention.ms": 7 * DAY_MS})
     for partition in (0, 1):
         orders.send("book", partition=partition)
     cluster._own_admin.commit("[bold]", {TopicPartition("orders", 0): 1})

@@ -28,24 +28,24 @@ pytestmark = pytest.mark.live
 
 
 def test_a_topic_returns_its_records_in_the_order_of_their_timestamps(cluster: Cluster) -> None:
-    orders = cluster.topic("orders", partitions=3)
+    orders = cluster.topic("orders", num_partitions=3)
     for number, timestamp_ms in enumerate((3000, 1000, 2000)):
         orders.send(str(number), partition=number, timestamp_ms=timestamp_ms)
     assert [record.value for record in orders.records(count=3)] == [b"1", b"2", b"0"]
     assert cluster.topic("orders").partitions == 3
     with pytest.raises(UsageError, match="topic orders exists"):
-        cluster.topic("orders", partitions=4)
+        cluster.topic("orders", num_partitions=4)
 
 
 def test_the_arguments_also_count_for_a_topic_that_exists(cluster: Cluster) -> None:
-    cluster.topic("orders", replicas=2)
-    cluster.topic("orders", config={"retention.ms": 5}, replicas=2)
+    cluster.topic("orders", replication_factor=2)
+    cluster.topic("orders", config={"retention.ms": 5}, replication_factor=2)
     configs = {config.name: config.value for config in cluster._own_admin.configs("orders")}
     assert configs["retention.ms"] == "5"
     with pytest.raises(ApiError, match=r"retenton\.ms"):
         cluster.topic("orders", config={"retenton.ms": 5})
     with pytest.raises(UsageError, match="topic orders exists"):
-        cluster.topic("orders", replicas=3)
+        cluster.topic("orders", replication_factor=3)
 
 
 def test_too_few_records_are_reported_with_those_that_exist(cluster: Cluster) -> None:
@@ -102,7 +102,7 @@ def test_processes_are_found_by_their_roles(cluster: Cluster) -> None:
     controller = cluster.kill(controller=True)
     assert cluster.start(controller) == [controller]
     orders.send("book")
-    with cluster.consumer("orders", group="billing") as consumer:
+    with cluster.consumer("orders", group_id="billing") as consumer:
         assert consumer.poll(5000)
         group = cluster.wait_for_group("billing")
         assert cluster.restart(coordinator_of="billing") == group.coordinator
@@ -119,7 +119,7 @@ def test_after_a_reset_the_cluster_is_like_a_new_one(cluster: Cluster) -> None:
     admin = cluster.admin()
     admin.alter_configs("", {"log.retention.ms": "5000"}, kind="broker")
     admin.alter_configs("billing", {"consumer.session.timeout.ms": "50000"}, kind="group")
-    with cluster.consumer("orders", group="billing") as consumer:
+    with cluster.consumer("orders", group_id="billing") as consumer:
         assert consumer.poll(5000)
         old_ids = {topic.id for topic in cluster.image().topics.values()}
         cluster.pause(1)
@@ -139,7 +139,7 @@ def test_after_a_reset_the_cluster_is_like_a_new_one(cluster: Cluster) -> None:
 
 def test_a_member_of_a_share_group_goes_on_after_a_reset(cluster: Cluster) -> None:
     settings = {"share.auto.offset.reset": "earliest"}
-    with cluster.admin() as admin, cluster.share_consumer("jobs", group="workers") as consumer:
+    with cluster.admin() as admin, cluster.share_consumer("jobs", group_id="workers") as consumer:
         for value in (b"before", b"after"):
             cluster.reset()
             admin.alter_configs("workers", settings, kind="group")
@@ -151,7 +151,7 @@ def test_a_producer_goes_on_in_a_new_topic_with_the_same_name(cluster: Cluster) 
     with Producer(cluster.bootstrap) as producer:
         for _ in range(5):
             cluster.reset()
-            orders = cluster.topic("orders", partitions=3)
+            orders = cluster.topic("orders", num_partitions=3)
             for partition in range(3):
                 producer.wait(producer.send("orders", "book", partition=partition))
             assert len(orders.records(count=3)) == 3
@@ -163,7 +163,7 @@ async def _use(name: str) -> None:
         await orders.send("book")
         async with cluster.consumer("orders") as consumer:
             assert [record.value for record in await consumer.poll(5000)] == [b"book"]
-        async with cluster.share_consumer("orders", group="workers") as member:
+        async with cluster.share_consumer("orders", group_id="workers") as member:
             assert await member.poll(0) == []
         async with cluster.admin() as admin:
             assert await admin.broker_ids() == [1]
@@ -261,7 +261,7 @@ def test_a_client_that_has_created_a_deleted_topic_anew_is_named(cluster: Cluste
         cluster.reset()
         producer.wait(producer.send("orders", "book"))
         with pytest.raises(UsageError, match="topic orders exists") as refused:
-            cluster.topic("orders", partitions=7)
+            cluster.topic("orders", num_partitions=7)
     # Clients of earlier tests may still be connected.
     assert re.search(r"creates it again\. Connected clients: .*kcluster 0", refused.value.why)
 

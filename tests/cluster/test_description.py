@@ -261,22 +261,12 @@ def test_python_has_each_option_of_a_command(command: str, method, left_out: str
 
 
 @pytest.mark.parametrize(
-    ("blocking", "asynchronous", "left_out"),
-    [
-        # These members are old names.
-        (
-            Cluster,
-            AsyncCluster,
-            "own_admin own_producer connection_arguments after_fork_in_child timeout_error"
-            " destination forked sessions_left_s timed_out wording",
-        ),
-        (Faults, AsyncFaults, ""),
-    ],
+    ("blocking", "asynchronous"), [(Cluster, AsyncCluster), (Faults, AsyncFaults)]
 )
-def test_the_asynchronous_classes_have_the_same_members(blocking, asynchronous, left_out) -> None:
+def test_the_asynchronous_classes_have_the_same_members(blocking, asynchronous) -> None:
     def public(cls: type) -> set[str]:
         declared = [name for base in cls.__mro__ for name in vars(base).get("__annotations__", ())]
         return {name for name in (*dir(cls), *declared) if not name.startswith("_")}
 
-    assert public(blocking) - public(asynchronous) == set(left_out.split())
+    assert public(blocking) - public(asynchronous) == set()
     assert public(asynchronous) - public(blocking) <= {"of"}

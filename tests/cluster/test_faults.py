@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 
 
 def test_a_link_is_cut_until_the_end_of_the_block(cluster: Cluster) -> None:
-    orders = cluster.topic("orders", partitions=1)
+    orders = cluster.topic("orders", num_partitions=1)
     leader = cluster.wait_for_leader("orders-0")
     with cluster.fault.link(leader, [id for id in (1, 2, 3) if id != leader]) as fault:
         assert [active.number for active in cluster.status().faults] == [fault.number]
@@ -30,7 +30,7 @@ def test_a_link_is_cut_until_the_end_of_the_block(cluster: Cluster) -> None:
 
 
 def test_requests_fail_as_often_as_it_is_said(cluster: Cluster) -> None:
-    orders = cluster.topic("orders", partitions=1)
+    orders = cluster.topic("orders", num_partitions=1)
     cluster.fault.request("Produce", error="NOT_LEADER_OR_FOLLOWER", topic="orders", times=2)
     orders.send("book")
     assert [record.value for record in orders.records()] == [b"book"]
@@ -43,20 +43,20 @@ def test_a_request_fault_takes_the_name_of_a_partition(
     cluster: Cluster, is_created_first: bool
 ) -> None:
     if is_created_first:
-        cluster.topic("orders", partitions=2)
+        cluster.topic("orders", num_partitions=2)
     cluster.fault.request("Produce", error="INVALID_RECORD", topic="orders-1")
-    orders = cluster.topic("orders", partitions=2)
+    orders = cluster.topic("orders", num_partitions=2)
     orders.send("book", partition=0)
     with pytest.raises(ApiError, match="INVALID_RECORD"):
         orders.send("book", partition=1)
-    same_name = cluster.topic("orders-1", partitions=1)
+    same_name = cluster.topic("orders-1", num_partitions=1)
     with pytest.raises(ApiError, match="INVALID_RECORD"):
         same_name.send("book")
     orders.send("book", partition=1)
 
 
 def test_a_request_fault_that_cannot_match_causes_a_warning(cluster: Cluster) -> None:
-    cluster.topic("orders", partitions=3)
+    cluster.topic("orders", num_partitions=3)
     with pytest.warns(UserWarning, match="no partition orders-3; .* are 0 to 2") as caught:
         cluster.fault.request("Produce", close=True, topic="orders", partition=3)
     assert caught[0].filename == __file__
@@ -99,7 +99,7 @@ def test_an_impossible_fault_is_refused(cluster: Cluster) -> None:
 
 @pytest.mark.extended
 def test_a_scenario_breaks_the_cluster_until_the_end_of_the_block(cluster: Cluster) -> None:
-    orders = cluster.topic("orders", partitions=1)
+    orders = cluster.topic("orders", num_partitions=1)
     with cluster.chaos("flaky-answers", seed=1, min_faults=1) as chaos:
         sent = 0
         while not chaos.faults_struck:
@@ -187,7 +187,7 @@ def test_an_event_loop_can_do_the_same(cluster: Cluster) -> None:
 
 
 def test_a_kill_waits_for_its_step_and_reports_the_steps(cluster: Cluster) -> None:
-    orders = cluster.topic("orders", partitions=1)
+    orders = cluster.topic("orders", num_partitions=1)
     orders.send("book")
     leader = cluster.wait_for_leader("orders-0")
     killed = cluster.failover(leader_of="orders-0", power_loss=True, wait="recovered")
@@ -207,7 +207,7 @@ def test_a_kill_that_misses_its_step_raises_a_timeout(cluster: Cluster) -> None:
 
 
 def test_a_leader_is_killed_ahead_of_its_paused_followers(cluster: Cluster) -> None:
-    cluster.topic("orders", partitions=1).send("book")
+    cluster.topic("orders", num_partitions=1).send("book")
     leader = cluster.wait_for_leader("orders-0")
     killed = cluster.failover(leader_of="orders-0", pause_followers=True, restart_after=0.1)
     assert (killed.ids, killed.lost) == ([leader], 0)
@@ -228,7 +228,7 @@ def test_a_repair_starts_the_coordinator_for_brokers_whose_logs_have_failed(
     processes: list[int],
 ) -> None:
     with Cluster(1) as cluster:
-        topic = cluster.topic("orders", partitions=1)
+        topic = cluster.topic("orders", num_partitions=1)
         topic.send("kept")
         cluster.fault.disk(*processes, full=True)
         with cluster.producer(acks=0) as producer:

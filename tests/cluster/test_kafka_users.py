@@ -141,7 +141,7 @@ def test_close_never_commits_a_transaction(cluster: Cluster) -> None:
 
 def test_the_asynchronous_close_names_flush(cluster: Cluster, logged) -> None:
     async def send_and_close(same: AsyncCluster) -> None:
-        orders = await same.topic("orders", partitions=1, replicas=1)
+        orders = await same.topic("orders", num_partitions=1, replication_factor=1)
         async with same.producer() as flushed:
             await flushed.send(orders, {"id": 1})
         assert logged() == []
@@ -281,20 +281,15 @@ def test_auto_offset_reset_applies_to_a_missing_and_to_a_wrong_offset(
         assert len(list(consumer.read_to_end())) == (3 if expected else 0)
 
 
-def test_two_names_with_different_values_are_an_error(cluster: Cluster) -> None:
-    assert cluster.topic("orders", partitions=2, num_partitions=2).partitions == 2
-    assert NewTopic("a", partitions=2, replicas=1) == NewTopic("a", 2, 1)
-    for call in (
-        lambda: cluster.topic("orders", partitions=2, num_partitions=3),
-        lambda: cluster.topic("orders", 2, partitions=3),
-        lambda: cluster.consumer("orders", group="a", group_id="b"),
-        lambda: cluster.consumer("orders", start="end", auto_offset_reset="earliest"),
-        lambda: cluster.producer(compression="gzip", compression_type=None),
-        lambda: cluster.admin(timeout=1, timeout_ms=1),
-        lambda: NewTopic("a", replicas=1, replication_factor=2),
-    ):
-        with pytest.raises(ArgumentError, match=r"got both|different"):
-            call()
-    # An old name works only where a release has had it.
-    with pytest.raises(ArgumentError, match="has no argument timeout_s"):
-        cluster.wait_for_isr(timeout_s=1)
+def test_two_arguments_that_contradict_each_other_are_an_error(cluster: Cluster) -> None:
+    with pytest.raises(ArgumentError, match=r"got both|different"):
+        cluster.consumer("orders", start="end", auto_offset_reset="earliest")
+    with pytest.raises(ArgumentError, match="different"):
+        cluster.admin(timeout=1, timeout_ms=1)
+
+
+def test_an_unknown_keyword_is_a_type_error(cluster: Cluster) -> None:
+    with pytest.raises(TypeError, match="group"):
+        cluster.consumer("orders", group="billing")
+    with pytest.raises(TypeError, match="partitions"):
+        NewTopic("orders", partitions=3)

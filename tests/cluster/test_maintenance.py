@@ -39,7 +39,7 @@ def test_an_attached_program_neither_ends_nor_resets_the_cluster(cluster: Cluste
 
 
 def test_replicas_move_with_their_records(cluster: Cluster) -> None:
-    orders = cluster.topic("orders", replicas=1)
+    orders = cluster.topic("orders", replication_factor=1)
     orders.send("book")
     [old] = orders.isr
     [move] = cluster.reassign("orders", from_brokers=[old], dry_run=True)
@@ -53,7 +53,7 @@ def test_replicas_move_with_their_records(cluster: Cluster) -> None:
 
 
 def test_a_move_to_a_broker_that_is_down_times_out_and_is_cancelled(cluster: Cluster) -> None:
-    orders = cluster.topic("orders", replicas=1)
+    orders = cluster.topic("orders", replication_factor=1)
     [old] = orders.isr
     dead = cluster.kill(1 if old != 1 else 2)
     with pytest.raises(ClusterTimeout, match="1 partition not yet reassigned"):
@@ -75,7 +75,7 @@ def test_a_move_to_a_broker_that_is_down_times_out_and_is_cancelled(cluster: Clu
 
 @pytest.mark.extended
 def test_a_wait_says_that_another_program_has_cancelled_a_reassignment(cluster: Cluster) -> None:
-    [old] = cluster.topic("orders", replicas=1).isr
+    [old] = cluster.topic("orders", replication_factor=1).isr
     dead = cluster.kill(1 if old != 1 else 2)
     with Cluster.attach(cluster.name) as other:
         cluster.reassign("orders", to=[dead], wait=False)
@@ -93,7 +93,7 @@ def test_a_wait_says_that_another_program_has_cancelled_a_reassignment(cluster: 
 
 
 def test_what_cannot_be_moved_raises(cluster: Cluster) -> None:
-    cluster.topic("orders", replicas=3)
+    cluster.topic("orders", replication_factor=3)
     cases: list[tuple[dict[str, Any], type[Exception], str]] = [
         ({}, ArgumentError, "reassign needs one of"),
         ({"to": [1], "balance": True}, ArgumentError, "reassign needs one of"),
@@ -137,7 +137,7 @@ def test_a_second_rolling_restart_is_refused_while_the_first_runs(cluster: Clust
 
 @pytest.mark.long
 def test_a_rolling_restart_stops_no_further_broker_when_one_has_failed(cluster: Cluster) -> None:
-    orders = cluster.topic("orders", replicas=3)
+    orders = cluster.topic("orders", replication_factor=3)
 
     def fail(_: object) -> None:
         cluster.kill(3)
@@ -150,7 +150,7 @@ def test_a_rolling_restart_stops_no_further_broker_when_one_has_failed(cluster: 
 
 
 def test_start_and_resume_take_roles_and_unknown_roles_are_refused(cluster: Cluster) -> None:
-    cluster.topic("orders", replicas=3)
+    cluster.topic("orders", replication_factor=3)
     follower = cluster.pause(follower_of="orders", controller=False)
     assert cluster.resume(follower_of="orders") == [follower]
     cluster.pause(controller=True)

@@ -76,7 +76,7 @@ def test_a_share_consumer_gets_the_next_record(cluster: Cluster) -> None:
     orders = cluster.topic("orders", 1)
 
     def read() -> bytes:
-        with cluster.share_consumer("orders", group="jobs") as consumer:
+        with cluster.share_consumer("orders", group_id="jobs") as consumer:
             return consumer.poll(20_000)[0].value
 
     with ThreadPoolExecutor() as pool:

@@ -22,7 +22,6 @@ from kcluster.client.argument_checks import ArgumentChecker
 from kcluster.cluster import client_options
 from kcluster.cluster.copying import CopyOptions
 from kcluster.observe.snapshot import BrokerStatus, PartitionStatus
-from kcluster.old_names.renamed import NEW_NAMES, REQUIRED
 from kcluster.tools.copy.request import CopyRequest
 from kcluster.tools.trials.plan import TrialOptions, TrialPlan
 from tests.support.pages import DOCS
@@ -55,7 +54,7 @@ def hints_of(owner: Any) -> dict[str, Any]:
 
 
 def parameters_of(function: Callable[..., Any]) -> dict[str, Any]:
-    """The type of each parameter, with the keys of `**options` and without old names."""
+    """The type of each parameter, with the keys of `**options`."""
     function = inspect.unwrap(function)
     hints = hints_of(function)
     parameters = {}
@@ -66,15 +65,11 @@ def parameters_of(function: Callable[..., Any]) -> dict[str, Any]:
             parameters |= hints_of(options)
         elif name != "self" and name in hints and not name.startswith("_"):
             parameters[name] = hints[name]
-    return {
-        name: hint
-        for name, hint in parameters.items()
-        if NEW_NAMES.get(name) not in parameters and name != "where"
-    }
+    return parameters
 
 
 def public_members(cls: type) -> dict[str, source.Member]:
-    """The members that the source declares, without the old names."""
+    """The members that the source declares."""
     return {name: member for name, member in source.members(cls).items() if name[0] != "_"}
 
 
@@ -307,29 +302,8 @@ def test_timeout_is_in_seconds_beside_timeout_ms(method: Method) -> None:
 
 
 @each_method
-def test_no_parameter_takes_anything_or_has_an_old_name(method: Method) -> None:
-    parameters = parameters_of(method.function)
-    assert Any not in parameters.values()
-    assert not (parameters.keys() & NEW_NAMES.keys()) - {"partitions"}
-    assert parameters.get("partitions") not in (int, int | None)
-
-
-@each_method
-def test_a_renamed_argument_is_required_only_at_run_time(method: Method) -> None:
-    """Type checkers and mocks would refuse the old name of an argument that has no default."""
-    function = inspect.unwrap(method.function)
-    parameters = inspect.signature(function).parameters
-    if "old_names" not in parameters:
-        return
-    [old_names] = typing.get_args(hints_of(function)["old_names"])
-    for old in hints_of(old_names):
-        assert parameters[NEW_NAMES[old]].default is not inspect.Parameter.empty
-    if required := [name for name in parameters if parameters[name].default is REQUIRED]:
-        assert "@check" in inspect.getsource(function).partition("def ")[0]
-        checker = ArgumentChecker(function, "method", has_self=True)
-        for count, name in enumerate(required):
-            with pytest.raises(TypeError, match=f"method needs the argument {name}"):
-                checker.convert_all(("billing",) * count, {})
+def test_no_parameter_takes_anything(method: Method) -> None:
+    assert Any not in parameters_of(method.function).values()
 
 
 def test_no_type_checker_sees_the_getattr_of_a_module() -> None:
@@ -342,11 +316,10 @@ def test_no_type_checker_sees_the_getattr_of_a_module() -> None:
 @pytest.mark.parametrize("name", CLIENTS)
 def test_the_options_of_a_client_are_those_of_its_constructor(name: str) -> None:
     constructor = hints_of(inspect.unwrap(getattr(client, name).__init__))
-    [old_names] = typing.get_args(constructor.pop("old_names"))
     for given_by_cluster in ("bootstrap_servers", "cluster", "topics", "return"):
         constructor.pop(given_by_cluster, None)
     options = getattr(client_options, f"{name}Options")
-    assert hints_of(options) == constructor | hints_of(old_names)
+    assert hints_of(options) == constructor
 
 
 def test_the_options_of_the_tools_are_their_fields() -> None:

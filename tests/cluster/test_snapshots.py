@@ -124,7 +124,7 @@ def test_clients_go_on_in_the_restored_cluster(cluster: Cluster) -> None:
         assert taken == read_values
         return read_values
 
-    with cluster.producer() as own, cluster.consumer("orders", group="shipping") as own_reader:
+    with cluster.producer() as own, cluster.consumer("orders", group_id="shipping") as own_reader:
         write("before")
         own.wait(own.send("orders", "own before"))
         assert read(2) == [b"before", b"own before"]
@@ -276,13 +276,13 @@ def test_a_restore_warns_of_a_newer_group_and_its_remedy_brings_all_records(
 def test_the_remedy_for_a_newer_share_group_brings_all_records(cluster: Cluster) -> None:
     jobs = cluster.topic("jobs")
     snapshot = cluster.snapshot()
-    with cluster.share_consumer("jobs", group="workers") as worker:
+    with cluster.share_consumer("jobs", group_id="workers") as worker:
         while not worker.assignment:
             worker.poll(50)
         [warning] = warnings_of(kcluster(cluster, "snapshot", "restore", snapshot))
         jobs.send("after")
     run_remedy(warning)
-    with cluster.share_consumer("jobs", group="workers") as worker:
+    with cluster.share_consumer("jobs", group_id="workers") as worker:
         assert [record.value for record in worker.poll(20_000)] == [b"after"]
 
 

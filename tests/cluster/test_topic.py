@@ -53,7 +53,7 @@ def test_what_json_cannot_express_is_refused(cluster: Cluster, value: Any) -> No
 def test_a_wrong_argument_is_refused_before_the_record_is_written(
     cluster: Cluster, wrong: dict[str, Any], message: str
 ) -> None:
-    orders = cluster.topic("orders", partitions=1)
+    orders = cluster.topic("orders", num_partitions=1)
     arguments: dict[str, Any] = {"value": "refused", **wrong}
     with pytest.raises(ArgumentError, match=message):
         orders.send(**arguments)
@@ -80,7 +80,7 @@ def test_each_line_that_awaits_records_gets_its_own_warning(cluster: Cluster) ->
 
 
 def test_aborted_records_are_left_out_or_cause_a_warning(cluster: Cluster) -> None:
-    invoices = cluster.topic("invoices", partitions=2)
+    invoices = cluster.topic("invoices", num_partitions=2)
     with cluster.producer(transactional_id="billing") as producer:
         with producer.transaction():
             producer.send("invoices", "committed", partition=0)

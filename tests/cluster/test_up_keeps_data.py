@@ -160,7 +160,7 @@ def test_a_replica_that_is_being_moved_counts_once():
         cluster.kill(2)
         assert run("reassign orders --to 2").returncode == 0
         assert len(cluster._own_admin.topics(["orders"])[0].partitions[0].replicas) == 2
-        assert cluster.topic("orders", replicas=1).partitions == 1
+        assert cluster.topic("orders", replication_factor=1).partitions == 1
     assert run(up).returncode == 0
     assert "replicas = 1" in run("config export").stdout
     assert run(up, file="[topics.orders]\nreplicas = 2").returncode == 10

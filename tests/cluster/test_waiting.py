@@ -112,7 +112,7 @@ def test_the_waits_for_members_a_leader_and_the_isr_say_how_far_things_are(
 
 
 def test_the_name_of_a_topic_stands_for_all_its_partitions(cluster: Cluster) -> None:
-    visits = cluster.topic("visits", partitions=2, replicas=1)
+    visits = cluster.topic("visits", num_partitions=2, replication_factor=1)
     first_leader = cluster.wait_for_leader("visits")
     assert first_leader == visits.leader
     cluster.stop(leader_of="visits-1")

@@ -46,7 +46,7 @@ def test_a_refused_topic_does_not_keep_others_from_being_created(admin: Admin, t
 
 
 def test_a_reassignment_is_started_listed_and_cancelled(cluster: LiveCluster, admin: Admin) -> None:
-    tp = TopicPartition(cluster.topic(replicas=1), 0)
+    tp = TopicPartition(cluster.topic(replication_factor=1), 0)
     with Producer(cluster.bootstrap) as producer:
         producer.send(tp.topic, b"x" * 1000)
     old = cluster.leader(tp.topic)

@@ -8,8 +8,6 @@ It reads the sources without importing them, so it also works while the generate
 from __future__ import annotations
 
 import ast
-import copy
-import itertools
 import re
 import subprocess
 import sys
@@ -70,14 +68,6 @@ WIDER_TYPES = {
 }
 """What a method accepts for each type of its generator. The checks of arguments convert it."""
 
-OLD_NAMES = {
-    "group_id": "OldGroupName",
-    "max_records": "OldLimitName",
-    "num_partitions": "OldTopicArgumentNames",
-    "timeout": "OldTimeoutName",
-}
-"""The class of `kcluster.old_names.renamed` that declares the old name of an argument."""
-
 HEAD = '''"""The methods of {client} that wait. `tests.programs.generate` writes this file."""
 
 # The arguments are converted before a method passes them on, which mypy cannot know.
@@ -95,8 +85,6 @@ from kcluster.client_core.argument_types import (
     BrokerLike, Brokers, ByPartition, Configs, GroupLike, Groups, IsolationLevel, PartitionLike,
     Partitions, TopicLike, Topics,
 )
-from kcluster.old_names.renamed import REQUIRED, {old_names}
-from typing import Unpack
 
 class {client}Methods({calls}, {base}):
 '''
@@ -148,25 +136,14 @@ class Source:
         )
 
 
-def _with_required_defaults(arguments: ast.arguments) -> ast.arguments:
-    """Give the default `REQUIRED` to the required parameters, from the first renamed one on."""
-    required = arguments.args[: len(arguments.args) - len(arguments.defaults)]
-    from_renamed = itertools.dropwhile(lambda argument: argument.arg not in OLD_NAMES, required)
-    changed = copy.copy(arguments)
-    changed.defaults = [ast.Name("REQUIRED") for _ in from_renamed] + arguments.defaults
-    return changed
-
-
 def _public_parameters(arguments: ast.arguments) -> str:
     """The parameters of a generator without `self`, as its method has them."""
-    text = re.sub(r"^self(, )?", "", ast.unparse(_with_required_defaults(arguments)))
+    text = re.sub(r"^self(, )?", "", ast.unparse(arguments))
     for narrow, wide in WIDER_TYPES.items():
         text = re.sub(narrow, wide, text)
     names = {argument.arg for argument in (*arguments.args, *arguments.kwonlyargs)}
     if "timeout_ms" in names:
         text += f"{'' if arguments.kwonlyargs else ', *'}, timeout: float | None = None"
-    for name in names & OLD_NAMES.keys():
-        text += f", **old_names: Unpack[{OLD_NAMES[name]}]"
     return text
 
 
@@ -219,7 +196,6 @@ def files() -> Iterator[tuple[Path, str]]:
                 runner=runner,
                 base="AsyncRunner" if is_async else runner,
                 imports="\n".join(imports.values()),
-                old_names=", ".join(OLD_NAMES.values()),
             )
             text += "\n".join(
                 at.method(name, call, is_async=is_async) for at, name, call in methods

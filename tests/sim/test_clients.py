@@ -168,7 +168,7 @@ def test_a_writer_runs_kclusters_own_client():
 def test_a_record_that_a_writer_gives_up_has_an_unknown_outcome():
     cluster, history, client, _ = setting()
     writer = SimTopicWriter(client, TP, keys=0)
-    writer.settings = replace(writer.settings, delivery_ms=500)
+    writer.settings = replace(writer.settings, delivery_timeout_ms=500)
     cluster.processes[1].core.errors = [ErrorCode.NOT_ENOUGH_REPLICAS] * 10_000
     client.run_task(writer.produce_loop())
     cluster.run(2_000)

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from kcluster.basics.partitions import TopicPartition
-from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
+from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.client_core.results import Tasks
 from kcluster.observe.readers import Reader, ReaderPartition
 from kcluster.tui.app import Top

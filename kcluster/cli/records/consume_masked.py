@@ -12,7 +12,8 @@ from pathlib import Path
 
 from kcluster.cli.framework import output
 from kcluster.client.admin import connect_admin
-from kcluster.client_core.consumer_types import ConsumerRecord, OffsetSpec, OffsetSpecType
+from kcluster.client_core.consumer_types import ConsumerRecord
+from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.errors import UsageError
 from kcluster.tools.copy.masks.masking import MaskWarning, TopicMasker
 from kcluster.tools.copy.records import RecordCopier

@@ -12,7 +12,7 @@ from kcluster.cli.records.consume_session import WAIT_FOR_TOPIC, ConsumeSession
 from kcluster.cli.records.output_pipe import MEMBER_POLL_MS
 from kcluster.client.runners.driver import Transport
 from kcluster.client.share_consumer import ShareConsumer
-from kcluster.client_core.consumer_types import OffsetSpecType
+from kcluster.client_core.offset_spec import OffsetSpecType
 from kcluster.client_core.share_consumer import ShareSettings
 from kcluster.client_core.share_records import AcknowledgeResult
 from kcluster.errors import ApiError, ErrorCode, UsageError

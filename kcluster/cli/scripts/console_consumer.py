@@ -49,7 +49,8 @@ from kcluster.client_core.argument_types import ISOLATION_LEVELS
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
 from kcluster.client_core.classic_membership import CLASSIC, CONSUMER, MembershipSettings
 from kcluster.client_core.consumer_settings import ConsumerSettings
-from kcluster.client_core.consumer_types import ConsumerRecord, OffsetSpec, OffsetSpecType
+from kcluster.client_core.consumer_types import ConsumerRecord
+from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.errors import ApiError, InvalidInput, UsageError
 

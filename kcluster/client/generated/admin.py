@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Unpack
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client.admin_base import AdminBase
@@ -32,11 +31,6 @@ from kcluster.client_core.operations import (
     ORDER_MS,
 )
 from kcluster.errors import ApiError
-from kcluster.old_names.renamed import (
-    REQUIRED,
-    OldGroupName,
-    OldTopicArgumentNames,
-)
 from kcluster.wire.acl import Acl, AclFilter
 
 
@@ -69,7 +63,6 @@ class AdminMethods(AdminBase, BlockingRunner):
         num_partitions: int = -1,
         replication_factor: int = -1,
         configs: Configs | None = None,
-        **old_names: Unpack[OldTopicArgumentNames],
     ) -> results.CreatedTopic:
         """Create a topic. -1 stands for the cluster's default.
 
@@ -208,9 +201,7 @@ class AdminMethods(AdminBase, BlockingRunner):
         return self._run(self._run_operation(group_operations.groups()))
 
     @checked_and_shielded
-    def describe_group(
-        self, group_id: GroupLike = REQUIRED, **old_names: Unpack[OldGroupName]
-    ) -> results.Group:
+    def describe_group(self, group_id: GroupLike) -> results.Group:
         """The state and members of a group. A group that does not exist has the state Dead, as in
         Kafka."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
@@ -232,9 +223,7 @@ class AdminMethods(AdminBase, BlockingRunner):
         )
 
     @checked_and_shielded
-    def delete_group(
-        self, group_id: GroupLike = REQUIRED, **old_names: Unpack[OldGroupName]
-    ) -> None:
+    def delete_group(self, group_id: GroupLike) -> None:
         """Delete a group and its committed offsets.
 
         Raises ApiError: NON_EMPTY_GROUP while it has members, GROUP_ID_NOT_FOUND if it does not
@@ -246,11 +235,10 @@ class AdminMethods(AdminBase, BlockingRunner):
     @checked_and_shielded
     def committed(
         self,
-        group_id: GroupLike = REQUIRED,
+        group_id: GroupLike,
         partitions: Partitions | None = None,
         *,
         require_stable: bool = False,
-        **old_names: Unpack[OldGroupName],
     ) -> dict[TopicPartition, int]:
         """The offsets that a group has committed, for these partitions or for all.
 
@@ -269,12 +257,11 @@ class AdminMethods(AdminBase, BlockingRunner):
     @checked_and_shielded
     def commit(
         self,
-        group_id: GroupLike = REQUIRED,
-        offsets: ByPartition[int] = REQUIRED,
+        group_id: GroupLike,
+        offsets: ByPartition[int],
         *,
         share: bool | None = None,
         metadata: ByPartition[str] | None = None,
-        **old_names: Unpack[OldGroupName],
     ) -> None:
         """Commit offsets for a group that has no members. Each is the next offset to read.
 
@@ -291,12 +278,7 @@ class AdminMethods(AdminBase, BlockingRunner):
         )
 
     @checked_and_shielded
-    def delete_offsets(
-        self,
-        group_id: GroupLike = REQUIRED,
-        partitions: Partitions = REQUIRED,
-        **old_names: Unpack[OldGroupName],
-    ) -> None:
+    def delete_offsets(self, group_id: GroupLike, partitions: Partitions) -> None:
         """Delete the committed offsets of these partitions.
 
         Raises ApiError when members of the group are subscribed to their topics. A share group must
@@ -306,7 +288,7 @@ class AdminMethods(AdminBase, BlockingRunner):
         return self._run(self._run_operation(group_operations.delete_offsets(group_id, partitions)))
 
     @checked_and_shielded
-    def coordinator(self, group_id: GroupLike = REQUIRED, **old_names: Unpack[OldGroupName]) -> int:
+    def coordinator(self, group_id: GroupLike) -> int:
         """The id of the broker that coordinates this group. The group need not exist."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
@@ -314,11 +296,7 @@ class AdminMethods(AdminBase, BlockingRunner):
 
     @checked_and_shielded
     def remove_members(
-        self,
-        group_id: GroupLike = REQUIRED,
-        members: Iterable[str] | None = None,
-        reason: str = "",
-        **old_names: Unpack[OldGroupName],
+        self, group_id: GroupLike, members: Iterable[str] | None = None, reason: str = ""
     ) -> list[str]:
         """Remove members from a group without waiting for their sessions to end, and return their
         member ids. A member that still runs joins again.

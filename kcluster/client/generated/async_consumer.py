@@ -5,8 +5,6 @@
 
 from __future__ import annotations
 
-from typing import Unpack
-
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client.consumer_base import (
     COMMIT_S,
@@ -22,10 +20,6 @@ from kcluster.client_core.argument_types import (
     Partitions,
 )
 from kcluster.client_core.consumer_types import ConsumerRecord
-from kcluster.old_names.renamed import (
-    OldLimitName,
-    OldTimeoutName,
-)
 
 
 class AsyncConsumerMethods(ConsumerBase, AsyncRunner):
@@ -37,7 +31,6 @@ class AsyncConsumerMethods(ConsumerBase, AsyncRunner):
         *,
         stops_at_end: bool = False,
         timeout: float | None = None,
-        **old_names: Unpack[OldLimitName],
     ) -> list[ConsumerRecord]:
         """Return records as soon as there are any, at most `max_records`. Returns [] after
         `timeout` seconds, or after `timeout_ms`: a number by position is in milliseconds. With
@@ -50,10 +43,7 @@ class AsyncConsumerMethods(ConsumerBase, AsyncRunner):
 
     @checked_and_shielded
     async def commit(
-        self,
-        offsets: ByPartition[int] | None = None,
-        timeout: float = COMMIT_S,
-        **old_names: Unpack[OldTimeoutName],
+        self, offsets: ByPartition[int] | None = None, timeout: float = COMMIT_S
     ) -> None:
         """Commit offsets for the group, and return when they are committed.
 

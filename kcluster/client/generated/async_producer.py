@@ -5,8 +5,6 @@
 
 from __future__ import annotations
 
-from typing import Unpack
-
 from kcluster.client.producer_base import (
     CLOSE_S,
     ProducerBase,
@@ -18,23 +16,18 @@ from kcluster.client.runners.interrupts import (
 from kcluster.client_core.producer import (
     Delivery,
 )
-from kcluster.old_names.renamed import (
-    OldTimeoutName,
-)
 
 
 class AsyncProducerMethods(ProducerBase, AsyncRunner):
     @checked_and_shielded
-    async def flush(self, timeout: float = CLOSE_S, **old_names: Unpack[OldTimeoutName]) -> bool:
+    async def flush(self, timeout: float = CLOSE_S) -> bool:
         """Send all buffered records, and wait until each is acknowledged or has failed.
 
         Returns False when `timeout` seconds were over first."""
         return await self._run(self._impl_flush(timeout))
 
     @checked_and_shielded
-    async def wait(
-        self, delivery: Delivery, timeout: float = CLOSE_S, **old_names: Unpack[OldTimeoutName]
-    ) -> Delivery:
+    async def wait(self, delivery: Delivery, timeout: float = CLOSE_S) -> Delivery:
         """Wait until this record is acknowledged.
 
         Raises ApiError when it failed, and REQUEST_TIMED_OUT after `timeout` seconds: the record

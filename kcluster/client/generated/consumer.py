@@ -5,8 +5,6 @@
 
 from __future__ import annotations
 
-from typing import Unpack
-
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client.consumer_base import (
     COMMIT_S,
@@ -22,10 +20,6 @@ from kcluster.client_core.argument_types import (
     Partitions,
 )
 from kcluster.client_core.consumer_types import ConsumerRecord
-from kcluster.old_names.renamed import (
-    OldLimitName,
-    OldTimeoutName,
-)
 
 
 class ConsumerMethods(ConsumerBase, OneThreadAtATimeRunner):
@@ -37,7 +31,6 @@ class ConsumerMethods(ConsumerBase, OneThreadAtATimeRunner):
         *,
         stops_at_end: bool = False,
         timeout: float | None = None,
-        **old_names: Unpack[OldLimitName],
     ) -> list[ConsumerRecord]:
         """Return records as soon as there are any, at most `max_records`. Returns [] after
         `timeout` seconds, or after `timeout_ms`: a number by position is in milliseconds. With
@@ -49,12 +42,7 @@ class ConsumerMethods(ConsumerBase, OneThreadAtATimeRunner):
         return self._run(self._impl_poll(timeout_ms, max_records, stops_at_end=stops_at_end))
 
     @checked_and_shielded
-    def commit(
-        self,
-        offsets: ByPartition[int] | None = None,
-        timeout: float = COMMIT_S,
-        **old_names: Unpack[OldTimeoutName],
-    ) -> None:
+    def commit(self, offsets: ByPartition[int] | None = None, timeout: float = COMMIT_S) -> None:
         """Commit offsets for the group, and return when they are committed.
 
         `offsets` has the next offset to read of each partition. Without `offsets`, this commits the

@@ -5,8 +5,6 @@
 
 from __future__ import annotations
 
-from typing import Unpack
-
 from kcluster.client.producer_base import (
     CLOSE_S,
     ProducerBase,
@@ -18,23 +16,18 @@ from kcluster.client.runners.threads import BlockingRunner
 from kcluster.client_core.producer import (
     Delivery,
 )
-from kcluster.old_names.renamed import (
-    OldTimeoutName,
-)
 
 
 class ProducerMethods(ProducerBase, BlockingRunner):
     @checked_and_shielded
-    def flush(self, timeout: float = CLOSE_S, **old_names: Unpack[OldTimeoutName]) -> bool:
+    def flush(self, timeout: float = CLOSE_S) -> bool:
         """Send all buffered records, and wait until each is acknowledged or has failed.
 
         Returns False when `timeout` seconds were over first."""
         return self._run(self._impl_flush(timeout))
 
     @checked_and_shielded
-    def wait(
-        self, delivery: Delivery, timeout: float = CLOSE_S, **old_names: Unpack[OldTimeoutName]
-    ) -> Delivery:
+    def wait(self, delivery: Delivery, timeout: float = CLOSE_S) -> Delivery:
         """Wait until this record is acknowledged.
 
         Raises ApiError when it failed, and REQUEST_TIMED_OUT after `timeout` seconds: the record

@@ -5,8 +5,6 @@
 
 from __future__ import annotations
 
-from typing import Unpack
-
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client.runners.interrupts import (
     checked_and_shielded,
@@ -18,10 +16,6 @@ from kcluster.client.share_consumer_base import (
 )
 from kcluster.client_core.share_records import AcquiredRecord
 from kcluster.errors import ApiError
-from kcluster.old_names.renamed import (
-    OldLimitName,
-    OldTimeoutName,
-)
 
 
 class ShareConsumerMethods(ShareConsumerBase, OneThreadAtATimeRunner):
@@ -32,7 +26,6 @@ class ShareConsumerMethods(ShareConsumerBase, OneThreadAtATimeRunner):
         max_records: int | None = None,
         *,
         timeout: float | None = None,
-        **old_names: Unpack[OldLimitName],
     ) -> list[AcquiredRecord]:
         """Return records as soon as there are any, at most `max_records`. Returns [] after
         `timeout` seconds, or after `timeout_ms`: a number by position is in milliseconds.
@@ -43,9 +36,7 @@ class ShareConsumerMethods(ShareConsumerBase, OneThreadAtATimeRunner):
         return self._run(self._impl_poll(timeout_ms, max_records))
 
     @checked_and_shielded
-    def commit(
-        self, timeout: float = COMMIT_S, **old_names: Unpack[OldTimeoutName]
-    ) -> dict[TopicPartition, ApiError | None]:
+    def commit(self, timeout: float = COMMIT_S) -> dict[TopicPartition, ApiError | None]:
         """Send the acknowledgements, and wait for the brokers. In implicit mode, this first accepts
         the records that were returned last.
 

@@ -21,7 +21,6 @@ from kcluster.client.runners import interrupts
 from kcluster.client.runners.driver import ClientStateMachine, Driver, Transport
 from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.errors import ArgumentError
-from kcluster.old_names.renamed import OldForkAliases
 
 if TYPE_CHECKING:
     from kcluster.client_core.admin import AdminCore, Operation
@@ -43,7 +42,7 @@ CLIENT_ID_BYTES_MAX: Final = 2**15 - 1
 """The header of a request has the length of the client id as an INT16."""
 
 
-class ClientRunner(ProcessBound, OldForkAliases):
+class ClientRunner(ProcessBound):
     """The base class of all clients: it has a state machine, and the driver that runs it.
 
     A client has two subclasses of this class as its bases. The first has its arguments and its
@@ -52,8 +51,6 @@ class ClientRunner(ProcessBound, OldForkAliases):
     _core: Any
     """The client's state machine, a `ClientStateMachine`. If it has a method `unsupported`, that
     method is called with each request that a broker does not support."""
-    _own_calls = 0
-    """How often the client's own `flush` or `poll` has begun. See `old_names/overrides.py`."""
 
     def __init__(
         self,

@@ -163,7 +163,3 @@ def parse_bootstrap(text: str) -> list[tuple[str, int]]:
             )
         addresses.append((host.strip("[]"), int(port)))
     return addresses
-
-
-# An old name; see kcluster/old_names.
-Where = BootstrapServers

@@ -175,13 +175,8 @@ class Acls:
             if not self._subnet_lengths[subnet.prefix_length]:
                 del self._subnet_lengths[subnet.prefix_length]
 
-    def matching(
-        self, acl_filter: AclFilter | None = None, *, asked: AclFilter | None = None
-    ) -> list[Acl]:
-        """Return the ACLs that match a filter, sorted by resource. `asked` is the old name of
-        `acl_filter`."""
-        acl_filter = asked if acl_filter is None else acl_filter
-        assert acl_filter is not None, "matching needs a filter"
+    def matching(self, acl_filter: AclFilter) -> list[Acl]:
+        """Return the ACLs that match a filter, sorted by resource."""
         return sorted(acl for acl in self._candidates(acl_filter) if acl_filter.matches(acl))
 
     def _candidates(self, acl_filter: AclFilter) -> Iterable[Acl]:
@@ -206,8 +201,6 @@ class Acls:
         for by_grantee in self._tables_for(resource, name):
             acls += sorted(itertools.chain(*by_grantee.values()), key=self._all.__getitem__)
         return acls
-
-    about = for_resource  # its old name
 
     def for_subject(self, subject: AclSubject, resource: Resource, name: str) -> list[Acl]:
         """Return those of `for_resource` that also apply to a client, in the same order."""

@@ -21,11 +21,6 @@ class ScramMechanism(IntEnum):
         """The name of the SASL mechanism, such as SCRAM-SHA-256."""
         return f"SCRAM-{self.name.replace('_', '-')}"
 
-    @property
-    def title(self) -> str:
-        """The old name of `sasl_name`."""
-        return self.sasl_name
-
 
 class ScramCredential(msgspec.Struct, frozen=True):
     """The salt and the keys with which a broker checks a user's SCRAM password.

@@ -228,16 +228,6 @@ class ClusterImage:
         out += [r.ClockAdvanced(*jump) for jump in self.clock.jumps]
         return out
 
-    # `Cluster.image` returns this class, so programs may use the old names.
-    alive = alive_brokers
-    overrides = config_overrides
-    answer_records = response_records
-
-    @property
-    def answers(self) -> dict[int, ResponseCache]:
-        """The old name of `responses`."""
-        return self.responses
-
 
 def _set_or_delete(tables: dict[Any, dict[K, V]], owner: object, key: K, value: V | None) -> None:
     """Set a value in the table of `owner`. None deletes the value, and then an empty table."""

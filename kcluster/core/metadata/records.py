@@ -288,7 +288,3 @@ def _decode_checked(decoder: msgspec.msgpack.Decoder[T], data: bytes | bytearray
     except (UnicodeDecodeError, RecursionError) as error:
         # Invalid UTF-8, or too deeply nested values: msgspec does not wrap these two exceptions.
         raise msgspec.DecodeError(str(error)) from None
-
-
-# Old names; see kcluster/old_names.
-GroupPlacement = GroupHashScheme

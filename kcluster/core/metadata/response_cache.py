@@ -56,7 +56,3 @@ class ResponseCache(msgspec.Struct):
         self.first_open = max(self.first_open, first_open)
         for ended in [number for number in self.responses if number < self.first_open]:
             del self.responses[ended]
-
-    # `Cluster.image` returns this class, so programs may use the old names.
-    has_ended = is_stale_request
-    keep = add_response

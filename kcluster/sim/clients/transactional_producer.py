@@ -115,7 +115,7 @@ class SimTransactionalProducer(ProducerApplication):
         self._number = 0
         """The next number of the input to process."""
         settings = ProducerSettings(
-            delivery_ms=plan.delivery_ms,
+            delivery_timeout_ms=plan.delivery_ms,
             request_ms=REQUEST_MS,
             transactional_id=plan.id,
             transaction_timeout_ms=plan.timeout_ms,

@@ -100,7 +100,7 @@ class SimTopicWriter(ProducerApplication):
             linger_ms=choice([0, 5, 50]),
             batch_bytes=choice([150, 65_536]),
             buffer_bytes=choice([200, 1_000]),
-            delivery_ms=choice([1_000, 5_000, 60_000]),
+            delivery_timeout_ms=choice([1_000, 5_000, 60_000]),
             request_ms=REQUEST_MS,
         )
 

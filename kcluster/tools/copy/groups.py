@@ -194,7 +194,3 @@ def _commit_with_metadata(
             if _commit_with_metadata(target, group, {tp: offset}, metadata)
         ]
     return []
-
-
-# Old names; see kcluster/old_names.
-GroupResult = GroupCopyResult

@@ -14,6 +14,8 @@ from kcluster.tools.copy.topics import TopicPlan
 
 
 class CopyProblem(msgspec.Struct, frozen=True):
+    """A note, a refusal or a difference of a copy."""
+
     subject: str
     """A topic, a partition, a group, or a part of the copy such as "schemas"."""
     text: str
@@ -23,18 +25,21 @@ class CopyProblem(msgspec.Struct, frozen=True):
         """Return an error that has this problem as its reason."""
         return kind(what, f"{self.subject}: {self.text}", self.hint)
 
-    error = to_error  # its old name
-
 
 class CopyPlan(msgspec.Struct):
+    """What a copy is going to write to the target."""
+
     topics: list[TopicPlan] = []
     groups: list[str] = []
+    """The consumer groups whose offsets are copied."""
     schemas: list[str] = []
+    """Sentences that say what happens to the schemas."""
     masks: list[str] = []
-    """`schemas` and `masks` are sentences."""
+    """Sentences that say what the masks hide."""
     acls: int | None = None
     """The number of ACLs; None if they are not copied."""
     users_to_create: list[str] = []
+    """The users that the copied ACLs name, and that the target lacks."""
     notes: list[CopyProblem] = []
     """What is left out, apart from the notes of the topics."""
     refusals: list[CopyProblem] = []
@@ -42,14 +47,18 @@ class CopyPlan(msgspec.Struct):
 
 
 class CopyResult(msgspec.Struct):
+    """What one run of a copy has written, and what the comparison has found."""
+
     is_complete: bool = False
     """False if the copy was interrupted."""
     records: int = 0
+    """The number of records that this run has written."""
     bytes: int = 0
-    """`records` and `bytes` count what this run has written."""
+    """The size of these records."""
     groups: list[GroupCopyResult] = []
     notes: list[CopyProblem] = []
     differences: list[CopyProblem] = []
+    """Where the target differs from the source. The list is empty after a correct copy."""
 
 
 class CopyReport(msgspec.Struct, frozen=True):
@@ -99,10 +108,3 @@ class CopyWatcher:
         """Return whether the user wants the copy to end. A copy that follows the source and has
         caught up then completes. Any other copy saves its position and returns."""
         return self._ends is not None and self._ends()
-
-
-# Old names; see kcluster/old_names.
-Plan = CopyPlan
-Problem = CopyProblem
-Report = CopyReport
-Result = CopyResult

@@ -10,6 +10,7 @@ from kcluster.tools.trials.program_checks.options import Expectation
 from kcluster.tools.trials.program_checks.results import FindingKind
 
 OutcomeName = Literal["same", "differs", "not-provoked", "inconclusive", "not-applicable"]
+"""How the results of a trial compare with those of a run without faults."""
 
 
 class Step(msgspec.Struct, frozen=True):
@@ -19,6 +20,8 @@ class Step(msgspec.Struct, frozen=True):
 
 
 class TrialFinding(msgspec.Struct, frozen=True):
+    """One way in which the results of a trial differ from those without faults."""
+
     kind: FindingKind
     fails: bool
     """Whether the finding breaks the expectation, also through `--strict` or `--fail-on`."""
@@ -31,6 +34,7 @@ class TrialFinding(msgspec.Struct, frozen=True):
     the program printed."""
     cause: str
     cure: str
+    """The change of the program that would remove the cause."""
     point: str = ""
     """The first fault point that has shown the finding, and what happened there; empty for none."""
     steps: list[Step] = []
@@ -38,6 +42,8 @@ class TrialFinding(msgspec.Struct, frozen=True):
 
 
 class TrialReport(msgspec.Struct, frozen=True):
+    """The outcome of one trial."""
+
     name: str
     about: str
     outcome: OutcomeName
@@ -119,14 +125,20 @@ class UncomparedTopic(msgspec.Struct, frozen=True):
 
 
 class Report(msgspec.Struct, frozen=True, kw_only=True):
+    """The verdict of `kcluster test-app` or `run_trials`, with the outcome of each trial."""
+
     schema: int = 1
+    """The version of the JSON format."""
     verdict: Literal["ok", "broken", "incomplete"]
+    """Whether the expectation holds, is broken, or could not be checked."""
     expect: Expectation
     program: list[str]
+    """The command line of the program."""
     problem: str = ""
     """The error or the interrupt that has ended the runs. `trials` has those that were over."""
     hint: str = ""
     groups: list[str] = []
+    """The consumer groups with which the program reads."""
     commit_s: float = 0
     """How long the program takes to commit."""
     commits: bool = True
@@ -148,6 +160,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     omitted_trials: list[str] = []
     """The trials that `--trial` leaves out, or that have not run because of the `problem`."""
     seconds: float = 0
+    """How long the whole test has taken."""
     histories_file: str = ""
     """The file with the histories of all runs, if they were kept."""
     changed_source_tables: list[str] = []
@@ -157,7 +170,3 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """What the trials cannot find with the kinds of output that this program has."""
     dependency_errors: list[str] = []
     """The most frequent errors that the dependencies have returned in a run without faults."""
-
-
-# Old names; see kcluster/old_names.
-Finding = TrialFinding

@@ -558,10 +558,3 @@ CLIENT_REQUESTS: Final = frozenset(
     }
 )
 """The messages that clients may send."""
-
-
-# Old names; see kcluster/old_names.
-Counters = BrokerCounters
-Shortage = ResourceShortage
-Throttled = ThrottleCounters
-Traffic = TrafficCounters

@@ -17,15 +17,3 @@ The records of internal topics
     transaction_records those of `__transaction_state`
     latest_records      finds the last record of each key
 """
-
-from typing import TYPE_CHECKING
-
-if not TYPE_CHECKING:  # Type checkers would accept any name.
-
-    def __getattr__(name: str) -> object:
-        """Return a class that this package had when it was one module."""
-        if name not in ("BatchBuilder", "Header", "Record"):
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from kcluster.wire.records import batches  # noqa: PLC0415 - only for old names
-
-        return getattr(batches, name)

@@ -121,7 +121,6 @@ def test_help_and_version_import_neither_typer_nor_a_command(word: str) -> None:
         "kcluster.cli.framework.about",
         "kcluster.cli.main",
         "kcluster.errors",
-        "kcluster.old_names",
     ]
 
 

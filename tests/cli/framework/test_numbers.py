@@ -10,7 +10,7 @@ from kcluster.basics import quantities
 from kcluster.cli import main
 from kcluster.cli.framework import command_loader, numbers, parameters
 from kcluster.client import position_parser
-from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
+from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.errors import UsageError
 
 

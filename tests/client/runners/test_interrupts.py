@@ -104,7 +104,7 @@ def test_ctrl_c_interrupts_a_callback_and_the_others_are_still_called() -> None:
         ctrl_c()
         calls.append("too late")
 
-    producer = Producer(NoBroker(), delivery_ms=1)
+    producer = Producer(NoBroker(), delivery_timeout_ms=1)
     with producer._lock:  # The background thread must not fail the first record alone.
         producer.send("orders", b"1", on_delivery=interrupted)
         producer.send("orders", b"2", on_delivery=lambda _: calls.append("second"))

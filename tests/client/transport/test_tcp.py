@@ -80,7 +80,7 @@ def silent_at_first() -> Iterator[tuple[str, list[list[int]]]]:
 
 def test_a_request_without_a_response_is_repeated_on_a_new_connection() -> None:
     with silent_at_first() as (address, requests_by_connection):
-        with Admin(address, patience=Timeouts(request_ms=200)) as admin:
+        with Admin(address, timeouts=Timeouts(request_ms=200)) as admin:
             [broker] = admin.cluster().brokers
         assert broker.id == 7
         assert requests_by_connection == [[API_VERSIONS, METADATA], [API_VERSIONS, METADATA]]
@@ -208,7 +208,7 @@ def test_a_client_logs_why_it_waits(
     monkeypatch.setattr(wait_explainer, "EXPLAIN_AFTER_MS", 100)
     with (
         advertising("kafka", 9092) as address,
-        Producer(address, delivery_ms=1500) as producer,
+        Producer(address, delivery_timeout_ms=1500) as producer,
         pytest.raises(ApiError),
     ):
         producer.wait(producer.send("orders", b"x"))

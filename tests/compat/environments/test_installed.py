@@ -28,7 +28,7 @@ from kcluster import Cluster
 
 
 def test_records_outlive_a_leader(kcluster: Cluster) -> None:
-    orders = kcluster.topic("orders", partitions=3)
+    orders = kcluster.topic("orders", num_partitions=3)
     orders.send("book")
     kcluster.kill(leader_of="orders-0")
     assert [record.value for record in orders.records(count=1)] == [b"book"]

@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.compat(target="java"), pytest.mark.live, pytest.mark.t
 
 def fill(cluster: LiveCluster, *, records: int = 200, partitions: int = 2) -> str:
     """A new topic with as many records in each partition."""
-    topic = cluster.topic(partitions=partitions)
+    topic = cluster.topic(num_partitions=partitions)
     producer = Producer({"bootstrap.servers": cluster.bootstrap})
     for number in range(records):
         producer.produce(topic, str(number), partition=number % partitions)
@@ -192,7 +192,7 @@ def test_reassign_partitions_command_moves_replicas_and_lists_them(
     cluster: LiveCluster, tmp_path: Path
 ) -> None:
     tools.requires(cluster.bootstrap, "AlterPartitionReassignments")
-    topic = cluster.topic(partitions=2, replicas=2)
+    topic = cluster.topic(num_partitions=2, replication_factor=2)
     write(cluster, topic, 500)
     spare = {
         p.partition: ({1, 2, 3} - {r.broker for r in p.replicas}).pop()
@@ -247,7 +247,7 @@ def test_reassign_partitions_command_names_log_directories(
 
 def test_reassign_partitions_command_cancels(cluster: LiveCluster, tmp_path: Path) -> None:
     tools.requires(cluster.bootstrap, "AlterPartitionReassignments")
-    topic = cluster.topic(replicas=2)
+    topic = cluster.topic(replication_factor=2)
     write(cluster, topic, 500)
     [before] = [p for p in cluster.status().partitions if p.topic == topic]
     have = [replica.broker for replica in before.replicas]

@@ -84,8 +84,8 @@ def test_each_record_is_copied_once_while_brokers_and_the_copier_are_killed(
     cluster: LiveCluster,
 ) -> None:
     """TXN-1, TXN-2, TXN-11."""
-    source = cluster.topic(partitions=PARTITIONS)
-    target = cluster.topic(partitions=PARTITIONS)
+    source = cluster.topic(num_partitions=PARTITIONS)
+    target = cluster.topic(num_partitions=PARTITIONS)
     producer = Producer({"bootstrap.servers": cluster.bootstrap})
     for number in range(RECORDS):
         producer.produce(source, str(number), partition=number % PARTITIONS)
@@ -117,7 +117,7 @@ def test_streams_counts_each_record_once_while_brokers_and_the_application_are_k
 ) -> None:
     """TXN-1, TXN-2, TXN-11, with `exactly_once_v2`."""
     for topic in SMOKE_TOPICS:
-        cluster.topic(topic, partitions=PARTITIONS)
+        cluster.topic(topic, num_partitions=PARTITIONS)
     config = properties(
         tmp_path / "config",
         bootstrap_servers=cluster.bootstrap,

@@ -29,7 +29,7 @@ class Group:
 
     def __init__(self, cluster: LiveCluster) -> None:
         self.bootstrap = cluster.bootstrap
-        self.topic = cluster.topic(partitions=3)
+        self.topic = cluster.topic(num_partitions=3)
         self.name = f"readers-of-{self.topic}"
         producer = Producer({"bootstrap.servers": self.bootstrap})
         for number in range(RECORDS):
@@ -171,7 +171,7 @@ def test_dump_log_segments_decodes_what_compaction_left_of_the_offsets(
     }
     cluster = LiveCluster("offsets", options=options)
     try:
-        topic = cluster.topic(partitions=PARTITIONS)
+        topic = cluster.topic(num_partitions=PARTITIONS)
         commit_many(cluster.bootstrap, "tracker", topic)
         await_compacted(cluster, OFFSETS_TOPIC)
         for directory in directories(cluster, OFFSETS_TOPIC):

@@ -68,7 +68,7 @@ def test_dump_log_segments_finds_nothing_wrong_in_any_file_of_the_cluster(
 ) -> None:
     """After rolls, kills and truncation, while the brokers go on writing elsewhere."""
     topic = cluster.topic(
-        partitions=2, configs={"segment.bytes": "1048576", "index.interval.bytes": "1024"}
+        num_partitions=2, configs={"segment.bytes": "1048576", "index.interval.bytes": "1024"}
     )
     brokers = KclusterBrokers(cluster.bootstrap, cluster.control)
     with Writer(cluster.bootstrap, topic, rate=5000, **{"compression.type": "lz4"}) as writer:

@@ -55,14 +55,14 @@ def test_batches_that_are_too_large_are_split(
     cluster: Cluster, write: Write, request: pytest.FixtureRequest
 ) -> None:
     topic = f"small-{write.__name__}"
-    cluster.topic(topic, partitions=1, config={"max.message.bytes": "2000"})
+    cluster.topic(topic, num_partitions=1, config={"max.message.bytes": "2000"})
     write(cluster, topic, 16_384)
     assert counts(cluster, topic) == {0: RECORDS}
 
 
 def test_a_partition_without_a_leader_gets_no_records(cluster: Cluster, write: Write) -> None:
     topic = f"lone-{write.__name__}"
-    cluster.topic(topic, partitions=3, replicas=1)
+    cluster.topic(topic, num_partitions=3, replication_factor=1)
     dead = cluster.kill(leader_of=f"{topic}-1")
     # Java draws a partition at random after one or two batches (KIP-794, `BuiltInPartitioner`).
     # With small batches, it draws too often to miss a partition by chance.

@@ -144,7 +144,7 @@ def test_no_record_is_skipped_or_comes_after_its_acceptance_while_brokers_are_ki
 ) -> None:
     """SHR-2, SHR-3. A leader, the group coordinator and the share coordinator die in turns."""
     bootstrap = queues.bootstrap
-    topic = queues.topic(partitions=PARTITIONS)
+    topic = queues.topic(num_partitions=PARTITIONS)
     victims = [
         lambda: queues.leader(topic),
         lambda: killing.coordinator_of(bootstrap, topic),

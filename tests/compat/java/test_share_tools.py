@@ -31,7 +31,7 @@ class Queue:
 
     def __init__(self, cluster: LiveCluster) -> None:
         self.at = ["--bootstrap-server", cluster.bootstrap]
-        self.topic = cluster.topic(partitions=PARTITIONS)
+        self.topic = cluster.topic(num_partitions=PARTITIONS)
         self.group = f"workers-of-{self.topic}"
         self.member = [*self.at, "--topic", self.topic, "--group", self.group]
         """The arguments of the console share consumer."""

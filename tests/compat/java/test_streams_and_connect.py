@@ -52,8 +52,8 @@ def test_streams_counts_words_and_restores_its_counts_from_the_changelog(
     # It trims the topic that it repartitions through, as far as it has counted.
     tools.requires(cluster.bootstrap, *GROUPS, "DeleteRecords")
     classes = tools.compiled(Path(__file__).with_name("WordCount.java"), tmp_path / "classes")
-    lines = cluster.topic(partitions=3)
-    words = cluster.topic(partitions=3)
+    lines = cluster.topic(num_partitions=3)
+    words = cluster.topic(num_partitions=3)
     expected: Counter[str] = Counter()
     producer = Producer({"bootstrap.servers": cluster.bootstrap})
 

@@ -24,7 +24,7 @@ def rows(cluster: LiveCluster, command: str, *arguments: str) -> list[dict[str, 
 
 
 def test_an_open_transaction_is_listed_and_described(cluster: LiveCluster) -> None:
-    topic = cluster.topic(partitions=2)
+    topic = cluster.topic(num_partitions=2)
     producer = ConfluentKafka(cluster.bootstrap, topic)
     producer.begin(topic, [b"1"])
     [listed] = rows(cluster, "list", "--transactional-id-pattern", f"^{topic}$")
@@ -39,7 +39,7 @@ def test_an_open_transaction_is_listed_and_described(cluster: LiveCluster) -> No
 
 
 def test_a_hanging_transaction_is_found_and_aborted(cluster: LiveCluster) -> None:
-    topic = cluster.topic(partitions=2)
+    topic = cluster.topic(num_partitions=2)
     id = write_hanging_transaction(cluster, TopicPartition(topic, 0))
     producer = ConfluentKafka(cluster.bootstrap, topic)
     producer.begin(topic, [b"1"])
@@ -59,7 +59,7 @@ def test_a_hanging_transaction_is_found_and_aborted(cluster: LiveCluster) -> Non
 
 
 def test_dump_log_segments_decodes_the_states_of_a_transaction(cluster: LiveCluster) -> None:
-    topic = cluster.topic(partitions=2)
+    topic = cluster.topic(num_partitions=2)
     producer = ConfluentKafka(cluster.bootstrap, topic)
     producer.begin(topic, [b"1"])
     producer.end(commits=True)

@@ -213,7 +213,9 @@ def test_groups_are_listed_described_reset_and_deleted(kafka: Kafka) -> None:
     idle, busy, gone = groups = [f"{name}-{word}" for word in ("idle", "busy", "gone")]
     for group in groups:
         commit(kafka.bootstrap, group, name, [1, 3])
-    with Consumer(kafka.bootstrap, topics=name, group=busy, auto_commit=False) as consumer:
+    with Consumer(
+        kafka.bootstrap, topics=name, group_id=busy, enable_auto_commit=False
+    ) as consumer:
         next(iter(consumer))
         listed = {x["group"]: x for x in printed("group", "ls", *at)["groups"]}
         summaries = [(listed[x]["type"], listed[x]["state"], listed[x]["members"]) for x in groups]
@@ -298,7 +300,7 @@ def old_topic(kafka: Kafka, request: pytest.FixtureRequest) -> Iterator[str]:
         pytest.skip("Kafka writes no old message formats from 3.0 on (KIP-724)")
     version, size = request.param
     name = created(kafka.bootstrap, 1, {"message.format.version": version})
-    with Producer(kafka.bootstrap, is_idempotent=False) as producer:
+    with Producer(kafka.bootstrap, enable_idempotence=False) as producer:
         producer.send(name, b"x" * size)
     yield name
     with Admin(kafka.bootstrap) as admin:

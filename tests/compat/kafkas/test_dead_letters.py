@@ -95,7 +95,7 @@ def outcome(bootstrap: str, case: Case) -> tuple[list[object], object]:
         wait_until(
             lambda: admin.partitions_with_leader([TopicPartition(name, PARTITION)]), "the leader"
         )
-        with Producer(bootstrap, compression=case.compression, linger_ms=10_000) as producer:
+        with Producer(bootstrap, compression_type=case.compression, linger_ms=10_000) as producer:
             for key, value in case.records:
                 headers = [("own", b"header")]
                 producer.send(
@@ -125,7 +125,7 @@ def work(admin: Admin, bootstrap: str, name: str) -> None:
     """Acknowledge the records of a topic until its group has no lag."""
     with (
         Producer(bootstrap) as producer,
-        ShareConsumer(bootstrap, name, group=name, acknowledgement="explicit") as member,
+        ShareConsumer(bootstrap, name, group_id=name, acknowledgement="explicit") as member,
     ):
 
         def is_finished() -> bool:

@@ -45,7 +45,7 @@ def test_a_program_with_a_cluster_keeps_its_256_open_files(live_home: Path) -> N
 
 
 def test_a_killed_leader_is_replaced_and_comes_back(cluster: Cluster) -> None:
-    orders = cluster.topic("killed", partitions=1)
+    orders = cluster.topic("killed", num_partitions=1)
     orders.send("before")
     cluster.kill(leader_of="killed-0")
     orders.send("after")
@@ -66,7 +66,7 @@ def test_a_group_commits_no_records_that_a_closed_pipe_has_dropped(
     cluster: Cluster, line: str, request: pytest.FixtureRequest
 ) -> None:
     name = f"piped-{request.node.callspec.id}"
-    cluster.topic(name, partitions=1)
+    cluster.topic(name, num_partitions=1)
     with cluster.producer() as producer:
         for number in range(5000):
             producer.send(name, f"{number:099}")
@@ -78,10 +78,10 @@ def test_a_group_commits_no_records_that_a_closed_pipe_has_dropped(
 
 
 def test_a_topic_is_not_hidden_by_one_in_another_case(cluster: Cluster) -> None:
-    orders = cluster.topic("orders", partitions=1)
+    orders = cluster.topic("orders", num_partitions=1)
     orders.send("kept")
     with pytest.raises(ApiError, match="collides with 'orders'"):
-        cluster.topic("Orders", partitions=1)
+        cluster.topic("Orders", num_partitions=1)
     assert [record.value for record in orders.records(count=1)] == [b"kept"]
 
 

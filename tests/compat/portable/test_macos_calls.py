@@ -54,7 +54,7 @@ def test_each_file_of_a_snapshot_is_synced(
     log = tmp_path / "synced"
     monkeypatch.setenv(SYNC_LOG, str(log))
     with Cluster(brokers=1, directory=tmp_path / "cluster", auth="plain") as cluster:
-        cluster.topic("orders", partitions=1).send("kept")
+        cluster.topic("orders", num_partitions=1).send("kept")
         log.write_text("")
         saved = cluster.directory / "snapshots" / cluster.snapshot()
         synced = set(map(int, log.read_text().split()))

@@ -1,17 +1,15 @@
-"""Prints a program that uses each public name of the package in the current directory.
+"""Writes a program that uses each name, member and keyword that a release has documented.
 
-    python calls.py docs/reference/python-api.md
-
-mypy reads the package, so the program has what a user's type checker saw: also the constructors of
-dataclasses, overloads, and the keys of `**options`. Each line is a function with one use. Its
-parameters have the released types of the arguments, and it returns the released type of the result.
-A comment at its end names what it uses. A member is public if the given page lists its name.
+mypy reads the release's package, so the program has the types that a user's type checker saw, also
+for the constructors of dataclasses, overloads, and the keys of `**options`. Each line is a function
+with one use. Its parameters have the released types of the arguments, and it returns the released
+type of the result. A comment at its end names what it uses.
 """
 
 from __future__ import annotations
 
+import contextlib
 import re
-import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
@@ -21,44 +19,35 @@ from mypy.options import Options
 from mypy.subtypes import find_member
 from mypy.typevars import fill_typevars_with_any
 
-PACKAGES = ("kcluster", "kcluster.client", "kcluster.cluster")
+from tests.compat.previous.documented import CONSTRUCTOR, Entry, Reference
 
-OTHER_CLASSES = (
-    "kcluster.cluster.asynchronous.AsyncFaults",
-    "kcluster.cluster.asynchronous.AsyncInjectedFault",
-    "kcluster.cluster.chaos.Chaos",
-    "kcluster.cluster.faults.Faults",
-    "kcluster.cluster.faults.InjectedFault",
-    "kcluster.errors.KclusterError",
-    "kcluster.supervisor_client.client_settings.ClientSettings",
-)
-"""The reference of 0.3.0 lists these classes, although none of its `PACKAGES` exports them."""
+PACKAGES = ("kcluster", "kcluster.client", "kcluster.cluster")
 
 SPECIAL_METHOD = re.compile(r"__(a?enter|a?exit|a?iter|a?next|await|getitem|len)__")
 
 
-def public_names() -> dict[str, nodes.SymbolNode]:
-    """Return the definition of each public name, by the path with which a program imports it."""
+def documented_names(package: Path, reference: Reference) -> dict[str, nodes.SymbolNode]:
+    """Return the definition of each documented name, by the path with which a program imports it.
+    `package` is the directory that contains the release's `kcluster`."""
     options = Options()
     options.incremental = False
     options.implicit_reexport = False
     sources = [BuildSource(f"{name.replace('.', '/')}/__init__.py", name) for name in PACKAGES]
-    modules = build.build(sources, options).files
-    paths = [f"{package}.{name}" for package in PACKAGES for name in modules[package].names]
+    with contextlib.chdir(package):
+        modules = build.build(sources, options).files
     names = {}
-    for path in (*paths, *OTHER_CLASSES):
-        module, _, name = path.rpartition(".")
-        symbol = modules[module].names[name]
-        is_definition = isinstance(symbol.node, nodes.TypeInfo | nodes.TypeAlias | nodes.FuncDef)
-        if is_definition and symbol.module_public and not name.startswith("_"):
-            names[path] = symbol.node
+    for module in PACKAGES:
+        for name, symbol in modules[module].names.items():
+            if name in reference.names and symbol.module_public:
+                names[f"{module}.{name}"] = symbol.node
     return names
 
 
 class Program:
-    def __init__(self, names: dict[str, nodes.SymbolNode], reference: str) -> None:
+    def __init__(self, package: Path, reference: Reference) -> None:
+        names = documented_names(package, reference)
         self._names = names
-        self._members = set(re.findall(r"^(?:#### \w+\.|- `)(\w+)", reference, re.MULTILINE))
+        self._reference = reference
         self._paths = {node.fullname: path for path, node in names.items()}
         self._modules = {"typing"} | {path.rpartition(".")[0] for path in names}
 
@@ -71,12 +60,13 @@ class Program:
     def _uses(self) -> Iterator[str]:
         for path, node in self._names.items():
             yield f"() -> object: return {path}  # {path}"
+            members = self._reference.members(path.rpartition(".")[2])
             if isinstance(node, nodes.FuncDef):
-                yield from self._uses_of(path, node.type, subject=path)
+                yield from self._uses_of(path, node.type, members[CONSTRUCTOR], subject=path)
             elif isinstance(node, nodes.TypeInfo):
-                yield from self._uses_of_class(node)
+                yield from self._uses_of_class(node, members)
 
-    def _uses_of_class(self, info: nodes.TypeInfo) -> Iterator[str]:
+    def _uses_of_class(self, info: nodes.TypeInfo, members: dict[str, Entry]) -> Iterator[str]:
         path = self._paths[info.fullname]
         instance = fill_typevars_with_any(info)
         if isinstance(instance, types.TupleType):
@@ -90,15 +80,20 @@ class Program:
                 method = find_member(name, instance, instance)
                 for signature in method.items:
                     constructor = signature.copy_modified(ret_type=instance)
-                    yield from self._uses_of(path, constructor, subject=subject)
-            elif name in self._members or SPECIAL_METHOD.fullmatch(name):
+                    yield from self._uses_of(
+                        path, constructor, members[CONSTRUCTOR], subject=subject
+                    )
+            elif name in members or SPECIAL_METHOD.fullmatch(name):
                 member = find_member(name, instance, instance)
+                entry = members.get(name, Entry(keywords=set(), required=set()))
                 if isinstance(member, types.Instance) and member.type.get("__get__"):
                     member = find_member("__get__", member, member).ret_type
-                yield from self._uses_of(f"_self.{name}", member, subject=subject, owner=path)
+                yield from self._uses_of(
+                    f"_self.{name}", member, entry, subject=subject, owner=path
+                )
 
     def _uses_of(
-        self, expression: str, kind: types.Type, *, subject: str, owner: str = "None"
+        self, expression: str, kind: types.Type, entry: Entry, *, subject: str, owner: str = "None"
     ) -> Iterator[str]:
         """Read an attribute, or call each overload of a function."""
         if not isinstance(kind, types.FunctionLike):
@@ -111,7 +106,7 @@ class Program:
                 f", a{index}: {self._annotation(argument)}"
                 for index, argument in enumerate(signature.arg_types)
             )
-            for arguments in argument_lists(signature):
+            for arguments in argument_lists(signature, entry):
                 call = f"{expression}({', '.join(arguments)})"
                 yield f"(_self: {owner}{parameters}) -> {result}: return {call}  # {subject}"
 
@@ -149,26 +144,27 @@ class Program:
         return ", ".join(map(self._annotation, kinds))
 
 
-def argument_lists(signature: types.CallableType) -> Iterator[list[str]]:
-    """Yield the required arguments alone, all that can be given by position, and each keyword.
+def argument_lists(signature: types.CallableType, entry: Entry) -> Iterator[list[str]]:
+    """Yield the required arguments alone, and with each documented keyword. Then yield all that can
+    be given by position."""
+    required = []
+    optional = []
+    by_position = []
+    for index, name in enumerate(signature.arg_names):
+        kind = signature.arg_kinds[index]
+        by_name = f"{name}=a{index}" if name else f"a{index}"
+        if kind.is_required() or name in entry.required:
+            required.append(by_name)
+        elif kind.is_optional() and name in entry.keywords:
+            optional.append(by_name)
+        elif kind.is_optional() and name is not None:
+            continue
+        if kind.is_positional(star=True):
+            by_position.append(f"a{index}")
+        elif kind == nodes.ARG_NAMED:
+            by_position.append(by_name)
 
-    Each keyword has a call of its own, because an old and a new name may exclude each other.
-    """
-    kinds = dict(enumerate(signature.arg_kinds))
-    by_name = {
-        index: f"{name}=a{index}" if name else f"a{index}"
-        for index, name in enumerate(signature.arg_names)
-    }
-    required = [by_name[index] for index, kind in kinds.items() if kind.is_required()]
     yield required
-
-    by_position = [f"a{index}" for index, kind in kinds.items() if kind.is_positional(star=True)]
-    yield by_position + [by_name[index] for index, kind in kinds.items() if kind == nodes.ARG_NAMED]
-
-    for index, kind in kinds.items():
-        if kind.is_optional() and signature.arg_names[index]:
-            yield [*required, by_name[index]]
-
-
-if __name__ == "__main__":
-    print(Program(public_names(), Path(sys.argv[1]).read_text("utf-8")).text())
+    for argument in optional:
+        yield [*required, argument]
+    yield by_position

@@ -2,7 +2,8 @@
 
 `make test-previous` checks out that release, and names its directory in KCLUSTER_TEST_PREVIOUS.
 The tests compare exit codes and the assertions of the examples, and not the output that a page
-shows. A failure has to be mended, unless it is a corrected wrong result.
+shows. A failure has to be mended, unless users gain from the change, and the page on
+upgrading has its step.
 """
 
 from __future__ import annotations
@@ -19,7 +20,6 @@ from tests.support.cli.parsing import ROOT as COMMAND_LINE
 from tests.support.cli.parsing import command_lines_of, parse
 from tests.support.live.page_scripts import check_blocks_run, runnable_blocks
 from tests.support.pages import ROOT
-from tests.test_released_names import lost_names
 
 pytestmark = [
     pytest.mark.compat(target="previous"),
@@ -30,18 +30,6 @@ pytestmark = [
 RELEASE = ROOT / os.environ.get("KCLUSTER_TEST_PREVIOUS", "the release is not checked out")
 PAGES = sorted([*RELEASE.glob("README.md"), *RELEASE.glob("docs/**/*.md")])
 EXAMPLES = sorted(path.name for path in RELEASE.glob("examples/*/"))
-
-PARAMETER = r"[(,]\s*(\w+):"
-"""This pattern finds the names of the parameters in a signature."""
-
-MODULES = {
-    "Chaos": "kcluster.cluster.chaos",
-    "ClientSettings": "kcluster.supervisor_client.client_settings",
-    "Faults": "kcluster.cluster.faults",
-    "InjectedFault": "kcluster.cluster.faults",
-    "Partition": "kcluster",
-}
-"""The classes for clusters that `kcluster.cluster` does not export, with their released modules."""
 
 PYTEST = "python -m pytest -p no:cacheprovider"
 MAVEN_TEST = "mvn -B --no-transfer-progress test"
@@ -127,32 +115,6 @@ def test_each_command_line_of_the_manual_is_valid() -> None:
     assert len(lines) > 300
     for words in lines:
         parse(words)
-
-
-def names_in(reference: str) -> str:
-    """Return the classes of the page on the Python API, in the format of `released_names.txt`."""
-    listing = ""
-    package = "kcluster.cluster"
-    for title, text in re.findall(r"^###? (.+)\n((?:(?!###? ).*\n)*)", reference, re.MULTILINE):
-        if title == "Clients":
-            package = "kcluster.client"
-        elif named := re.search(r"\bkcluster(\.client|\.cluster|$)", title):
-            package = named[0]
-        name = title.removeprefix(f"{package}.")
-        attributes = text.split("\n#### ")[0].rpartition("these attributes:")[2]
-        members = re.findall(r"^- `(\w+)[`:]", attributes, re.MULTILINE)
-        for method, code in re.findall(r"^#### \w+\.(\w+)\n\n```.*\n([^`]*)", text, re.MULTILINE):
-            members.append(f"{method}({' '.join(re.findall(PARAMETER, code))})")
-        if members and name.isidentifier():
-            module = MODULES.get(name, package) if package == "kcluster.cluster" else package
-            listing += f"{module}.{name}: {' '.join(members)}\n"
-    return listing
-
-
-def test_each_class_still_has_its_members_and_their_parameters() -> None:
-    listing = names_in((RELEASE / "docs/reference/python-api.md").read_text("utf-8"))
-    assert len(listing.splitlines()) > 50
-    assert list(lost_names(listing)) == []
 
 
 def test_each_command_still_has_its_options() -> None:

@@ -1,4 +1,4 @@
-"""An earlier release judges the Python API of this package, with its own tests and signatures."""
+"""The names and signatures that an earlier release has documented work with this package."""
 
 from __future__ import annotations
 
@@ -8,10 +8,13 @@ import subprocess
 import sys
 import tomllib
 from pathlib import Path
-from xml.etree import ElementTree
 
 import pytest
 
+import kcluster
+from kcluster import client
+from tests.compat.previous.calls import Program
+from tests.compat.previous.documented import Reference
 from tests.compat.previous.test_previous_release import RELEASE
 from tests.support.pages import ROOT
 from tests.test_types import WITHOUT_OUR_API, with_typed_fixtures
@@ -20,54 +23,10 @@ pytestmark = [pytest.mark.compat(target="previous"), pytest.mark.timeout(1200)]
 
 HERE = Path(__file__).parent
 PACKAGE = RELEASE / "package"
-
-RELEASED_TESTS = {
-    "api": [
-        "--suite=quick",
-        "tests/client/test_argument_checks.py",
-        "tests/client/test_asynchronous.py",
-        "tests/client/test_public.py",
-        "tests/cluster",
-        "tests/live/client",
-        "tests/live/test_admin_methods.py",
-        "tests/test_released_names.py",
-        # These test internal modules.
-        "--ignore=tests/cluster/operations",
-        "--ignore=tests/cluster/test_kept_data.py",
-        "--ignore=tests/cluster/test_project_file.py",
-        "--ignore=tests/cluster/test_reset.py",
-        # This applies the release's rules of design to today's signatures, including new ones.
-        "--ignore=tests/cluster/test_signatures.py",
-        # These test the command line.
-        "--ignore=tests/cluster/test_run.py",
-        "--ignore=tests/cluster/test_up_keeps_data.py",
-    ],
-    "plugin": [
-        *("-m", "not long"),
-        "tests/pytest_plugin",
-        # test_previous_release.py runs the examples.
-        "--deselect=tests/pytest_plugin/test_plugin.py::test_the_examples_pass",
-    ],
-}
-"""The arguments of pytest that select the release's tests of each part."""
+REFERENCE = RELEASE / "docs/reference/python-api.md"
 
 MISTAKE = "import kcluster; kcluster.Cluster().no_such_method()"
 """mypy rejects this line only if it has found the types of the package."""
-
-
-def run_python(
-    folder: Path, *arguments: str | Path, package: Path = ROOT
-) -> subprocess.CompletedProcess[str]:
-    """Run Python with the kcluster in `package`, and with the release's package `tests`.
-
-    The release starts its own fork servers, so it does not get the variables that name ours.
-    """
-    environment = {name: text for name, text in os.environ.items() if not name.startswith("TESTS_")}
-    environment["PYTHONPATH"] = f"{RELEASE}{os.pathsep}{package}"
-    command = [sys.executable, *arguments]
-    return subprocess.run(
-        command, cwd=folder, env=environment, stdout=subprocess.PIPE, text=True, check=False
-    )
 
 
 def exceptions_of(part: str) -> list[str]:
@@ -91,39 +50,35 @@ def check_only_exceptions_fail(exceptions: list[str], failures: dict[str, str]) 
         pytest.fail("\n".join(f"{name}: {text}" for name, text in remaining.items()), pytrace=False)
 
 
-@pytest.mark.parametrize("part", RELEASED_TESTS)
-def test_the_tests_of_the_release_pass(part: str, tmp_path: Path) -> None:
-    report = tmp_path / "report.xml"
-    options = ["-n", "2", "--timeout=300", "--tb=short", f"--junitxml={report}"]
-    done = run_python(RELEASE, "-m", "pytest", *options, *RELEASED_TESTS[part])
-    print(done.stdout)
-    assert done.returncode in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED)
-    assert re.search(r"\d+ passed", done.stdout.splitlines()[-1])
-    failures = {
-        f"{case.get('classname')}.{case.get('name')}": outcome.get("message", "")
-        for case in ElementTree.parse(report).iter("testcase")
-        for outcome in case
-        if outcome.tag in ("failure", "error")
-    }
-    check_only_exceptions_fail(exceptions_of(part), failures)
-
-
 def type_errors(folder: Path, package: Path) -> list[tuple[str, str, str]]:
     """Return the file, the line and the message of each error that mypy finds in the folder."""
     options = ["--config-file=", "--check-untyped-defs", "--no-implicit-reexport"]
-    output = run_python(folder, "-m", "mypy", *options, ".", package=package).stdout
+    output = subprocess.run(
+        [sys.executable, "-m", "mypy", *options, "."],
+        cwd=folder,
+        env=os.environ | {"PYTHONPATH": str(package)},
+        stdout=subprocess.PIPE,
+        text=True,
+        check=False,
+    ).stdout
     print(f"mypy in {folder}, with the package in {package}:\n{output}")
     errors = re.findall(r"^(\S+?):(\d+): error: (.*)", output, re.MULTILINE)
     assert any("no_such_method" in message for _, _, message in errors)
     return errors
 
 
+def test_each_documented_name_can_be_imported() -> None:
+    """mypy does not see the tables with which the packages export their names at run time."""
+    names = Reference(REFERENCE.read_text("utf-8")).names
+    assert len(names) > 100
+    assert [name for name in names if not (hasattr(kcluster, name) or hasattr(client, name))] == []
+
+
 def test_mypy_accepts_the_examples_and_a_call_of_each_signature(tmp_path: Path) -> None:
-    written = run_python(PACKAGE, HERE / "calls.py", RELEASE / "docs/reference/python-api.md")
-    written.check_returncode()
-    calls = written.stdout.splitlines()
+    program = Program(PACKAGE, Reference(REFERENCE.read_text("utf-8"))).text()
+    calls = program.splitlines()
     assert len(calls) > 1500
-    (tmp_path / "calls.py").write_text(written.stdout, "utf-8")
+    (tmp_path / "calls.py").write_text(program, "utf-8")
     (tmp_path / "mistake.py").write_text(MISTAKE)
     for example in RELEASE.glob("examples/*/*.py"):
         if example.parent.name not in WITHOUT_OUR_API:

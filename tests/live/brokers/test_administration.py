@@ -202,7 +202,7 @@ def test_a_topic_that_is_created_while_the_controller_is_away_exists_when_it_is_
 def test_a_preferred_leader_is_elected_when_that_is_asked_for(
     cluster: LiveCluster, admin: AdminClient
 ) -> None:
-    topic = cluster.topic(partitions=3)
+    topic = cluster.topic(num_partitions=3)
     cluster.stop(1)
     cluster.start(1)
     cluster.wait_healthy()

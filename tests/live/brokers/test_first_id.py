@@ -37,7 +37,7 @@ def ran(capsys: pytest.CaptureFixture[str], *words: str) -> str:
 def test_clients_are_served_by_broker_0_and_outlive_it(
     from_0: LiveCluster, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    topic = from_0.topic(partitions=3)
+    topic = from_0.topic(num_partitions=3)
     metadata = AdminClient({"bootstrap.servers": from_0.bootstrap}).list_topics(topic, timeout=30)
     assert sorted(metadata.brokers) == [0, 1, 2]
     assert sorted(part.leader for part in metadata.topics[topic].partitions.values()) == [0, 1, 2]

@@ -127,7 +127,7 @@ def test_a_broker_is_added_and_removed_under_load_with_kills(four: LiveCluster) 
 
 
 def test_remove_broker_says_why_it_cannot(cluster: LiveCluster) -> None:
-    topic = cluster.topic(replicas=3)
+    topic = cluster.topic(replication_factor=3)
     code, out, err = run(cluster, "remove-broker", "3")
     lines = err.splitlines()
     assert (code, out, len(lines)) == (1, "", 3)
@@ -142,7 +142,7 @@ def test_remove_broker_says_why_it_cannot(cluster: LiveCluster) -> None:
 def test_a_plan_is_shown_carried_out_followed_and_cancelled(
     four: LiveCluster, tmp_path: Path
 ) -> None:
-    topic = four.topic(partitions=2, replicas=2)
+    topic = four.topic(num_partitions=2, replication_factor=2)
     checked_load = load(four, topic, readers=0)
     before = replicas(four, topic)
     file = tmp_path / "plan.json"
@@ -184,7 +184,7 @@ def test_a_plan_is_shown_carried_out_followed_and_cancelled(
 
 
 def test_kafka_python_moves_a_replica(four: LiveCluster) -> None:
-    topic = four.topic(replicas=3)
+    topic = four.topic(replication_factor=3)
     tp = TopicPartition(topic, 0)
     [before] = replicas(four, topic).values()
     [other] = {1, 2, 3, 4} - set(before)
@@ -223,7 +223,7 @@ def test_each_plan_keeps_racks_apart_or_warns(
     own_cluster: Callable[..., LiveCluster], caplog: pytest.LogCaptureFixture
 ) -> None:
     cluster = own_cluster("racks", brokers=4, racks=["a", "b", "c", "a"])
-    topic = cluster.topic(partitions=6)
+    topic = cluster.topic(num_partitions=6)
     rack_of = {1: "a", 2: "b", 3: "c", 4: "a"}
 
     def plan(*words: str) -> tuple[set[str], bool]:

@@ -51,7 +51,7 @@ def test_status_names_a_broker_without_descriptors_and_how_to_help_it(
         status_json = status(cluster)
         assert status_json.returncode == 10
         assert "broker 1 has no file descriptors left" in " ".join(status_json.stdout.split())
-        cluster.topic(partitions=3)
+        cluster.topic(num_partitions=3)
         assert len(cluster.status().partitions) == 3, "its logs have descriptors of their own"
     finally:
         for connection in served:

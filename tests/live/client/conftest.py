@@ -23,11 +23,11 @@ def way(request: pytest.FixtureRequest) -> Iterator[Way]:
         bootstrap = os.environ.get("KCLUSTER_TEST_KAFKA", "")
         if not bootstrap:
             pytest.skip("they need an Apache Kafka in KCLUSTER_TEST_KAFKA=HOST:PORT")
-        where: dict[str, Any] = {"where": bootstrap}
+        where: dict[str, Any] = {"bootstrap_servers": bootstrap}
     else:
         cluster = request.getfixturevalue("cluster")
         bootstrap = cluster.bootstrap
-        where = {"cluster": cluster.name} if name == "zeromq" else {"where": bootstrap}
+        where = {"cluster": cluster.name} if name == "zeromq" else {"bootstrap_servers": bootstrap}
     with Admin(**where) as admin:
         route = Way(name, where, bootstrap, admin)
         yield route

@@ -23,7 +23,7 @@ def code_of(raised: pytest.ExceptionInfo[ApiError]) -> ErrorCode:
 
 def test_topics_are_created_described_altered_and_deleted(way: Way) -> None:
     admin = way.admin
-    name = way.topic(partitions=2, **{"retention.ms": "60000"})
+    name = way.topic(num_partitions=2, **{"retention.ms": "60000"})
     assert name in [topic.name for topic in admin.topics()]
     [topic] = admin.topics([name])
     assert (topic.name, len(topic.partitions), len(topic.id)) == (name, 2, 22)
@@ -90,7 +90,7 @@ def test_a_group_has_settings_of_its_own(way: Way) -> None:
 
 def test_offsets_are_told_and_records_trimmed(way: Way) -> None:
     admin = way.admin
-    name = way.topic(partitions=3)
+    name = way.topic(num_partitions=3)
     tps = [TopicPartition(name, index) for index in range(3)]
     with Producer(**way.where) as producer:
         for number in range(30):

@@ -31,10 +31,10 @@ def run(main: Coroutine[Any, Any, None]) -> None:
 
 
 def test_many_send_at_once_and_one_reads_it_all(way: Way) -> None:
-    topic = way.topic(partitions=3)
+    topic = way.topic(num_partitions=3)
 
     async def main() -> None:
-        async with AsyncProducer(**way.where, compression="lz4") as producer:
+        async with AsyncProducer(**way.where, compression_type="lz4") as producer:
 
             async def send(worker: int) -> None:
                 for number in range(200):
@@ -69,7 +69,7 @@ def test_what_lingers_goes_out_while_the_program_awaits_something_else(way: Way)
 
 @pytest.mark.extended
 def test_members_share_and_heartbeat_while_their_program_awaits_something_else(way: Way) -> None:
-    topic = way.topic(partitions=2)
+    topic = way.topic(num_partitions=2)
     group = f"async-{topic}"
 
     async def main() -> None:
@@ -82,11 +82,11 @@ def test_members_share_and_heartbeat_while_their_program_awaits_something_else(w
                 await producer.send(topic, b"%d" % number, partition=number % 2)
 
         def consumer() -> AsyncConsumer:
-            return AsyncConsumer(topics=topic, group=group, membership=settings, **way.where)
+            return AsyncConsumer(topics=topic, group_id=group, membership=settings, **way.where)
 
         async def work(member: AsyncConsumer) -> None:
             while len(records) < 100:
-                records.extend(await member.poll(100, limit=10))
+                records.extend(await member.poll(100, max_records=10))
                 await asyncio.sleep(0)
 
         async with consumer() as member, consumer() as other:
@@ -119,16 +119,16 @@ def test_refusals_and_seeks_are_the_same_as_without_an_event_loop(way: Way) -> N
             for number in range(10):
                 await producer.send(topic, b"%d" % number)
         async with AsyncConsumer(topics=topic, **way.where) as consumer:
-            assert len(await consumer.poll(10_000, limit=3)) == 3
+            assert len(await consumer.poll(10_000, max_records=3)) == 3
             consumer.seek(TopicPartition(topic, 0), OffsetSpec(OffsetSpecType.LAST, 2))
             assert [record.offset async for record in consumer.read_to_end()] == [8, 9]
         with pytest.raises(ApiError) as missing:
             timeouts = Timeouts(topic_ms=500)
-            async with AsyncConsumer(topics="no-such", patience=timeouts, **way.where) as consumer:
+            async with AsyncConsumer(topics="no-such", timeouts=timeouts, **way.where) as consumer:
                 await consumer.poll(30_000)
         assert missing.value.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         with pytest.raises(ApiError, match="has partitions 0 to 0"):
-            async with AsyncProducer(patience=timeouts, **way.where) as producer:
+            async with AsyncProducer(timeouts=timeouts, **way.where) as producer:
                 await producer.send(topic, b"", partition=3)
 
     run(main())

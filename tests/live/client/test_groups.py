@@ -37,7 +37,7 @@ def read(consumer: Consumer, count: int) -> list[ConsumerRecord]:
     records: list[ConsumerRecord] = []
 
     def has_all() -> bool:
-        records.extend(consumer.poll(100, limit=count - len(records)))
+        records.extend(consumer.poll(100, max_records=count - len(records)))
         return len(records) >= count
 
     wait_until(has_all, f"{count} records")
@@ -52,10 +52,10 @@ def test_a_group_goes_on_where_it_was(way: Way, protocol: str) -> None:
     topic = way.topic()
     group = f"goes-on-{topic}"
     fill(way, topic, 30)
-    with Consumer(topics=topic, group=group, group_protocol=protocol, **way.where) as consumer:
+    with Consumer(topics=topic, group_id=group, group_protocol=protocol, **way.where) as consumer:
         assert [record.offset for record in read(consumer, 10)] == list(range(10))
     # What was polled last counts as done when it is closed.
-    with Consumer(topics=topic, group=group, group_protocol=protocol, **way.where) as consumer:
+    with Consumer(topics=topic, group_id=group, group_protocol=protocol, **way.where) as consumer:
         assert [record.offset for record in read(consumer, 20)] == list(range(10, 30))
         consumer.commit()
         assert consumer.committed() == {TopicPartition(topic, 0): 30}
@@ -68,11 +68,11 @@ def test_without_auto_commit_only_what_is_done_counts(way: Way) -> None:
     group = f"done-{topic}"
     tp = TopicPartition(topic, 0)
     fill(way, topic, 30)
-    with Consumer(topics=topic, group=group, auto_commit=False, **way.where) as consumer:
+    with Consumer(topics=topic, group_id=group, enable_auto_commit=False, **way.where) as consumer:
         records = read(consumer, 20)
         consumer.done(records[:5])
     assert way.admin.committed(group) == {tp: 5}
-    with Consumer(topics=topic, group=group, auto_commit=False, **way.where) as consumer:
+    with Consumer(topics=topic, group_id=group, enable_auto_commit=False, **way.where) as consumer:
         assert read(consumer, 10)[0].offset == 5
         consumer.commit({tp: 3})
         assert consumer.committed([tp]) == {tp: 3}
@@ -105,7 +105,7 @@ def test_members_share_what_there_is_and_hear_of_it(
 ) -> None:
     if protocol == "consumer":
         way.wants(68)
-    topic = way.topic(partitions=4)
+    topic = way.topic(num_partitions=4)
     group = f"share-{topic}"
     fill(way, topic, 400)
     assignments: dict[str, set[TopicPartition]] = {"a": set(), "b": set()}
@@ -120,8 +120,8 @@ def test_members_share_what_there_is_and_hear_of_it(
 
         consumer = Consumer(
             topics=[topic],
-            group=group,
-            auto_commit=False,
+            group_id=group,
+            enable_auto_commit=False,
             on_assigned=assignments[name].update,
             on_revoked=revoked,
             group_protocol=protocol,
@@ -135,7 +135,7 @@ def test_members_share_what_there_is_and_hear_of_it(
     def poll_until(is_so: Callable[[], bool], what: str) -> None:
         def look() -> bool:
             for member in members:
-                positions.extend((r.partition, r.offset) for r in member.poll(20, limit=10))
+                positions.extend((r.partition, r.offset) for r in member.poll(20, max_records=10))
             return is_so()
 
         wait_until(look, what)
@@ -168,7 +168,7 @@ def test_members_share_what_there_is_and_hear_of_it(
 
 
 def test_groups_are_listed_described_moved_and_deleted(way: Way) -> None:
-    topic = way.topic(partitions=2)
+    topic = way.topic(num_partitions=2)
     group = f"listed-{topic}"
     tps = [TopicPartition(topic, 0), TopicPartition(topic, 1)]
     way.admin.commit(group, {tps[0]: 3, tps[1]: 4})
@@ -189,7 +189,7 @@ def test_groups_are_listed_described_moved_and_deleted(way: Way) -> None:
 def test_stock_members_and_ours_are_one_group(way: Way) -> None:
     import confluent_kafka
 
-    topic = way.topic(partitions=4)
+    topic = way.topic(num_partitions=4)
     group = f"mixed-{topic}"
     stock = confluent_kafka.Consumer(
         {
@@ -200,7 +200,7 @@ def test_stock_members_and_ours_are_one_group(way: Way) -> None:
         }
     )
     stock.subscribe([topic])
-    our_consumer = Consumer(topics=topic, group=group, **way.where)
+    our_consumer = Consumer(topics=topic, group_id=group, **way.where)
     try:
 
         def share() -> bool:
@@ -225,7 +225,7 @@ def test_a_pattern_finds_a_topic_that_is_created_later(way: Way, protocol: str |
     group = {} if protocol is None else {"group": f"pattern-{first}", "group_protocol": protocol}
     pattern = re.compile(f"{first}(-later)?")
     timeouts = Timeouts(pattern_ms=100)
-    with Consumer(topics=pattern, patience=timeouts, **group, **way.where) as consumer:
+    with Consumer(topics=pattern, timeouts=timeouts, **group, **way.where) as consumer:
         assert [record.topic for record in read(consumer, 1)] == [first]
         way.admin.create_topic(f"{first}-later")
         with Producer(**way.where) as producer:
@@ -241,8 +241,8 @@ def test_commit_returns_when_the_last_record_is_followed_by_a_marker(way: Way) -
     with Producer(transactional_id=topic, **way.where) as producer, producer.transaction():
         producer.send(topic, b"committed")
     with Consumer(
-        topics=topic, group=f"marker-{topic}", isolation_level="read_committed", **way.where
+        topics=topic, group_id=f"marker-{topic}", isolation_level="read_committed", **way.where
     ) as consumer:
         read(consumer, 1)
-        consumer.commit(timeout_s=10)
+        consumer.commit(timeout=10)
         assert consumer.committed() == {TopicPartition(topic, 0): 2}

@@ -215,7 +215,7 @@ def test_a_consumer_returns_each_record(
 def test_a_transaction_is_committed_or_aborted_as_a_whole(way: Way) -> None:
     topic = way.topic()
     numbers = itertools.count()
-    with Producer(transactional_id=topic, delivery_ms=30_000, **way.where) as producer:
+    with Producer(transactional_id=topic, delivery_timeout_ms=30_000, **way.where) as producer:
 
         def work() -> None:
             number = str(next(numbers))
@@ -236,7 +236,7 @@ def test_records_that_a_loop_has_not_reached_are_not_committed(way: Way, kind: A
             producer.send(topic, str(number))
 
     async def main() -> None:
-        async with AsyncConsumer(topics=topic, group=topic, **way.where) as consumer:
+        async with AsyncConsumer(topics=topic, group_id=topic, **way.where) as consumer:
             async for record in consumer:
                 if record.offset == 3:
                     break
@@ -244,7 +244,7 @@ def test_records_that_a_loop_has_not_reached_are_not_committed(way: Way, kind: A
     if kind is AsyncConsumer:
         asyncio.run(main())
     else:
-        with Consumer(topics=topic, group=topic, **way.where) as consumer:
+        with Consumer(topics=topic, group_id=topic, **way.where) as consumer:
             assert [next(iter(consumer)).offset for _ in range(4)] == [0, 1, 2, 3]
     assert way.admin.committed(topic) == {TopicPartition(topic, 0): 4}
 
@@ -263,14 +263,14 @@ def test_records_whose_processing_raised_are_not_committed(
             raise LookupError
 
     async def async_loop() -> None:
-        async with AsyncConsumer(topics=topic, group=topic, **way.where) as consumer:
+        async with AsyncConsumer(topics=topic, group_id=topic, **way.where) as consumer:
             async for record in consumer:
                 process(record)
 
     def run() -> None:
-        with Consumer(topics=topic, group=topic, **way.where) as consumer:
+        with Consumer(topics=topic, group_id=topic, **way.where) as consumer:
             while True:
-                records = consumer if how == "loop" else consumer.poll(limit=2)
+                records = consumer if how == "loop" else consumer.poll(max_records=2)
                 for record in records:
                     process(record)
 

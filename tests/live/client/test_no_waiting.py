@@ -40,7 +40,7 @@ def test_calls_that_do_not_wait_write_and_read(way: Way) -> None:
         wait_until(lambda: bool(producer.poll(0)) and delivery.is_done, "poll(0)", SOON_S)
     with Consumer(topics=topic, **way.where) as consumer:
         wait_until(lambda: bool(consumer.poll(0)), "poll(0) without a group", SOON_S)
-    with ShareConsumer(topics=topic, group=topic, **way.where) as member:
+    with ShareConsumer(topics=topic, group_id=topic, **way.where) as member:
         wait_until(lambda: bool(member.poll(0)), "poll(0) in a share group")
 
 
@@ -60,7 +60,7 @@ def test_coroutines_that_do_not_wait_write_and_read(way: Way) -> None:
             await call_until_true(producer.flush)
         async with AsyncConsumer(topics=topic, **way.where) as consumer:
             await call_until_true(consumer.poll)
-        async with AsyncShareConsumer(topics=topic, group=topic, **way.where) as member:
+        async with AsyncShareConsumer(topics=topic, group_id=topic, **way.where) as member:
             await call_until_true(member.poll)
 
     asyncio.run(main())

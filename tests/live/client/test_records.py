@@ -79,12 +79,12 @@ def test_what_others_write_is_read(way: Way, codec: str) -> None:
 def test_records_arrive_in_order_whoever_has_to_have_them(
     way: Way, acks: str, is_idempotent: bool
 ) -> None:
-    topic = way.topic(partitions=3)
+    topic = way.topic(num_partitions=3)
     with Producer(**way.where) as producer:  # so that its leaders take records, acks=0 or not
         for number in range(3):
             producer.wait(producer.send(topic, b"%d" % number, partition=number))
     with Producer(
-        **way.where, acks=acks, is_idempotent=is_idempotent, batch_bytes=2_000
+        **way.where, acks=acks, enable_idempotence=is_idempotent, batch_size=2_000
     ) as producer:
         for number in range(3, 3_000):
             producer.send(topic, b"%d" % number, partition=number % 3)
@@ -107,7 +107,7 @@ def test_records_arrive_in_order_whoever_has_to_have_them(
 def test_who_sends_is_told_what_became_of_each_record(way: Way) -> None:
     topic = way.topic()
     reported_deliveries = []
-    with Producer(**way.where, batch_bytes=500) as producer:
+    with Producer(**way.where, batch_size=500) as producer:
         deliveries = [
             producer.send(topic, b"%d" % number, on_delivery=reported_deliveries.append)
             for number in range(100)
@@ -129,7 +129,7 @@ def test_a_failure_that_nobody_looks_at_is_raised_at_the_end(way: Way) -> None:
         assert delivery.error is not None
 
     timeouts = Timeouts(topic_ms=500)
-    with Producer(patience=timeouts, **way.where) as producer:  # and not when somebody has looked
+    with Producer(timeouts=timeouts, **way.where) as producer:  # and not when somebody has looked
         producer.send(topic, b"x" * 10_000, on_delivery=look)
         producer.flush()
         with pytest.raises(ApiError, match="has partitions 0 to 0"):
@@ -141,7 +141,7 @@ def test_a_failure_that_nobody_looks_at_is_raised_at_the_end(way: Way) -> None:
 def test_keys_land_where_other_clients_put_them(way: Way) -> None:
     import confluent_kafka
 
-    topic = way.topic(partitions=7)
+    topic = way.topic(num_partitions=7)
     keys = [b"", b"\xff", *(b"key-%d" % n for n in range(200)), *(b"\x80" * n for n in range(1, 9))]
     stock = confluent_kafka.Producer(
         {"bootstrap.servers": way.bootstrap, "partitioner": "murmur2_random"}
@@ -171,7 +171,7 @@ def test_keys_land_where_other_clients_put_them(way: Way) -> None:
 def test_a_consumer_seeks_forwards_and_backwards(way: Way) -> None:
     topic = way.topic()
     tp = TopicPartition(topic, 0)
-    with Producer(**way.where, batch_bytes=300) as producer:
+    with Producer(**way.where, batch_size=300) as producer:
         for number in range(200):
             producer.send(topic, b"%d" % number, timestamp_ms=NOW_MS + number)
     with Consumer(topics=topic, **way.where) as consumer:
@@ -196,7 +196,7 @@ def test_a_consumer_seeks_forwards_and_backwards(way: Way) -> None:
 
 
 def test_nothing_comes_of_a_paused_partition_until_it_is_resumed(way: Way) -> None:
-    topic = way.topic(partitions=2)
+    topic = way.topic(num_partitions=2)
     first = TopicPartition(topic, 0)
     second = TopicPartition(topic, 1)
     with Consumer(topics=topic, **way.where) as consumer, Producer(**way.where) as producer:
@@ -216,7 +216,7 @@ def test_nothing_comes_of_a_paused_partition_until_it_is_resumed(way: Way) -> No
         records: list[ConsumerRecord] = []
 
         def has(count: int) -> bool:
-            records.extend(consumer.poll(100, limit=3))
+            records.extend(consumer.poll(100, max_records=3))
             return len(records) >= count
 
         wait_until(lambda: has(10), "those of the other")
@@ -234,11 +234,11 @@ def test_a_consumer_without_membership_commits_for_a_group(way: Way) -> None:
         for number in range(10):
             producer.send(topic, b"%d" % number)
     group = f"alone-{topic}"
-    with Consumer(group=group, **way.where) as consumer:
+    with Consumer(group_id=group, **way.where) as consumer:
         consumer.assign(topic, [0])
         records = []
         while len(records) < 4:
-            records += consumer.poll(limit=4 - len(records))
+            records += consumer.poll(max_records=4 - len(records))
         consumer.commit()
         assert consumer.committed() == {tp: 4}
         consumer.commit({tp: 2})
@@ -250,14 +250,14 @@ def test_wrong_use_is_told(way: Way) -> None:
     timeouts = Timeouts(topic_ms=500)
     with (
         pytest.raises(ApiError) as missing,
-        Consumer(topics="no-such", patience=timeouts, **way.where) as consumer,
+        Consumer(topics="no-such", timeouts=timeouts, **way.where) as consumer,
     ):
         consumer.poll(30_000)
     assert missing.value.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     with pytest.raises(UsageError, match="acks cannot be"):
         Producer(**way.where, acks="some")
     with pytest.raises(UsageError, match="compression_type cannot be"):
-        Producer(**way.where, compression="best")
+        Producer(**way.where, compression_type="best")
     with pytest.raises(UsageError, match="either bootstrap addresses or the name"):
         Producer()
     with pytest.raises(UsageError) as nobody:
@@ -275,6 +275,6 @@ def test_a_poll_that_stops_at_the_end_does_not_wait_in_an_empty_topic(
     way: Way, is_member: bool
 ) -> None:
     topic = way.topic()
-    with Consumer(topics=topic, group=topic if is_member else None, **way.where) as consumer:
+    with Consumer(topics=topic, group_id=topic if is_member else None, **way.where) as consumer:
         assert consumer.poll(3_600_000, stops_at_end=True) == []
         assert consumer.is_at_end

@@ -53,7 +53,7 @@ def test_the_record_of_a_producer_that_was_dropped_is_sent(way: Way) -> None:
 
 @pytest.mark.extended
 def test_threads_share_a_producer(way: Way) -> None:
-    topic = way.topic(partitions=3)
+    topic = way.topic(num_partitions=3)
     sent = [b"%d-%d" % (thread, number) for thread in range(THREADS) for number in range(20)]
     with Producer(**way.where) as producer, ThreadPoolExecutor(THREADS) as threads:
         deliveries = threads.map(lambda value: producer.wait(producer.send(topic, value)), sent)
@@ -64,7 +64,10 @@ def test_threads_share_a_producer(way: Way) -> None:
 
 def test_a_thread_that_waits_holds_up_no_other(way: Way) -> None:
     topic = way.topic()
-    with Producer(**way.where, creates_topics=False) as producer, ThreadPoolExecutor(1) as threads:
+    with (
+        Producer(**way.where, allow_auto_create_topics=False) as producer,
+        ThreadPoolExecutor(1) as threads,
+    ):
         stuck = producer.send("missing", b"waits until the topic exists")
         waiting = threads.submit(producer.flush)
         for number in range(20):
@@ -111,7 +114,7 @@ def test_a_child_that_exits_ends_nothing_of_its_parent(way: Way) -> None:
     group = way.topic()
     with (
         Producer(transactional_id=group, **way.where) as producer,
-        Consumer(topics=topic, group=group, **way.where) as consumer,
+        Consumer(topics=topic, group_id=group, **way.where) as consumer,
     ):
         wait_until(lambda: consumer.poll(100) == [] and bool(consumer.assignment), "it is a member")
 
@@ -163,8 +166,8 @@ def test_a_member_stays_in_its_group_while_its_program_works(way: Way) -> None:
     silent = way.topic()
     settings = MembershipSettings(session_ms=SESSION_MS, heartbeat_ms=100)
     with (
-        Consumer(topics=topic, group=slow, membership=settings, **way.where) as working,
-        Consumer(topics=topic, group=silent, membership=settings, **way.where) as hanging,
+        Consumer(topics=topic, group_id=slow, membership=settings, **way.where) as working,
+        Consumer(topics=topic, group_id=silent, membership=settings, **way.where) as hanging,
     ):
         hanging._needs_background = False
         for member in (working, hanging):

@@ -56,7 +56,7 @@ def read(way: Way, topic: str, isolation_level: str = "read_committed") -> list[
 
 
 def test_consumers_get_whole_transactions_or_nothing(way: Way) -> None:
-    topic = way.topic(partitions=2)
+    topic = way.topic(num_partitions=2)
     with Producer(**way.where, transactional_id=new_id()) as producer:
         with producer.transaction():
             producer.send(topic, b"1", partition=0)
@@ -85,7 +85,7 @@ def test_a_member_of_a_group_reads_only_committed_records(way: Way) -> None:
                     transaction.abort()
     numbers: list[int] = []
     with Consumer(
-        topics=topic, group=topic, isolation_level="read_committed", **way.where
+        topics=topic, group_id=topic, isolation_level="read_committed", **way.where
     ) as consumer:
         while len(numbers) < 3:
             numbers += [int(record.value or b"") for record in consumer.poll()]
@@ -127,7 +127,7 @@ def test_each_record_is_processed_once_although_transactions_are_aborted(
     way: Way, group_protocol: str | None
 ) -> None:
     """None: the consumer chooses its partitions, and uses the group only for offsets."""
-    source = way.topic(partitions=2)
+    source = way.topic(num_partitions=2)
     target = way.topic()
     with Producer(**way.where) as producer:
         for number in range(40):
@@ -137,8 +137,8 @@ def test_each_record_is_processed_once_although_transactions_are_aborted(
         Producer(**way.where, transactional_id=new_id()) as producer,
         Consumer(
             topics=source if group_protocol else (),
-            group=source,
-            auto_commit=False,
+            group_id=source,
+            enable_auto_commit=False,
             group_protocol=group_protocol or "classic",
             **way.where,
         ) as consumer,
@@ -147,7 +147,7 @@ def test_each_record_is_processed_once_although_transactions_are_aborted(
             consumer.assign(source)
         processed_count = 0
         while processed_count < 40:
-            records = consumer.poll(limit=7)
+            records = consumer.poll(max_records=7)
             rounds += bool(records)
             try:
                 with producer.transaction():
@@ -178,11 +178,11 @@ def test_offsets_past_an_aborted_transaction_are_refused(
             producer.send(source, b"%d" % number)
     with (
         Producer(**way.where, transactional_id=new_id()) as producer,
-        Consumer(topics=source, group=source, auto_commit=False, **way.where) as consumer,
+        Consumer(topics=source, group_id=source, enable_auto_commit=False, **way.where) as consumer,
     ):
 
         def poll() -> list[bytes | None]:
-            while not (records := consumer.poll(limit=1)):
+            while not (records := consumer.poll(max_records=1)):
                 pass
             return [record.value for record in records]
 
@@ -203,7 +203,7 @@ def test_offsets_past_an_aborted_transaction_are_refused(
 def test_a_consumer_that_commits_itself_cannot_take_part(way: Way) -> None:
     with (
         Producer(**way.where, transactional_id=new_id()) as producer,
-        Consumer(topics=way.topic(), group="g", **way.where) as consumer,
+        Consumer(topics=way.topic(), group_id="g", **way.where) as consumer,
         pytest.raises(UsageError, match="commits its offsets itself"),
         producer.transaction(),
     ):
@@ -242,7 +242,9 @@ def test_each_record_is_processed_once_with_asyncio(way: Way) -> None:
     async def main() -> None:
         async with (
             AsyncProducer(**way.where, transactional_id=new_id()) as producer,
-            AsyncConsumer(topics=source, group=source, auto_commit=False, **way.where) as consumer,
+            AsyncConsumer(
+                topics=source, group_id=source, enable_auto_commit=False, **way.where
+            ) as consumer,
         ):
             async with producer.transaction():
                 for number in range(10):
@@ -250,7 +252,7 @@ def test_each_record_is_processed_once_with_asyncio(way: Way) -> None:
             processed_count = 0
             has_failed = False
             while processed_count < 10:
-                records = await consumer.poll(limit=4)
+                records = await consumer.poll(max_records=4)
                 try:
                     async with producer.transaction():
                         for record in records:

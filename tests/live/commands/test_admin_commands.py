@@ -72,7 +72,7 @@ def test_offsets_are_shown_and_records_trimmed(cluster: LiveCluster, topic: str)
 
 
 def test_topics_and_partitions_that_do_not_exist_are_errors(cluster: LiveCluster) -> None:
-    topic = cluster.topic(partitions=2)
+    topic = cluster.topic(num_partitions=2)
     for words, why in (
         (("offsets", "never-made"), "UNKNOWN_TOPIC_OR_PARTITION"),
         (("offsets", f"{topic}-2"), f"{topic} has 2 partitions, numbered from 0"),

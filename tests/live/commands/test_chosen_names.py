@@ -83,7 +83,7 @@ def named(live_home: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator
                 cluster=cluster.name, transactional_id=NAME, transaction_timeout_ms=900_000
             ) as producer,
             producer.transaction(),
-            ShareConsumer(cluster=cluster.name, topics=TP.topic, group=SHARED) as sharing,
+            ShareConsumer(cluster=cluster.name, topics=TP.topic, group_id=SHARED) as sharing,
         ):
             producer.send(TP.topic, b"b")
             producer.flush()

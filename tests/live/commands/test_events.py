@@ -77,7 +77,7 @@ def test_a_kill_is_told_from_the_signal_to_the_return(cluster: LiveCluster, topi
 
 
 def test_events_of_one_broker_are_those_about_it_and_those_in_it(cluster: LiveCluster) -> None:
-    cluster.topic(partitions=3)
+    cluster.topic(num_partitions=3)
     lines = ok("events", "-c", "live", "--broker", "2", "-o", "jsonl", "-n", "10000").splitlines()
     events = [json.loads(line) for line in lines]
     assert {2} == {event.get("broker", event["process"]) for event in events}

@@ -67,7 +67,7 @@ def start_with_orders(shell: Shell, options: str = "") -> str:
 def leave_static_member(bootstrap: str, instance_id: str) -> None:
     """A static member stays in its group after it is closed."""
     membership = MembershipSettings(instance_id=instance_id)
-    with Consumer(bootstrap, "orders", group="billing", membership=membership) as consumer:
+    with Consumer(bootstrap, "orders", group_id="billing", membership=membership) as consumer:
         while not consumer.assignment:
             consumer.poll(100)
 
@@ -159,7 +159,7 @@ def test_groups(shell: Shell) -> None:
 def test_transactions(shell: Shell, own_cluster: Callable[..., LiveCluster]) -> None:
     cluster = own_cluster("dev")
     for topic in ("orders", "accounts"):
-        cluster.topic(topic, partitions=3)
+        cluster.topic(topic, num_partitions=3)
     shell.example_on_terminal(
         "kcluster produce accounts -K : --transaction transfer", "Ctrl-D", keys="a:-5\nb:5\n\x04"
     )

@@ -25,7 +25,7 @@ import os
 from kcluster.client import Consumer, Producer
 
 address = os.environ["KAFKA_BOOTSTRAP_SERVERS"]
-with Consumer(address, "orders", group="copy") as consumer, Producer(address) as producer:
+with Consumer(address, "orders", group_id="copy") as consumer, Producer(address) as producer:
     for record in consumer:
         producer.send("copies", record.value)
         producer.flush()

@@ -165,7 +165,7 @@ def test_records_leave_while_the_input_is_open(cluster: LiveCluster, topic: str)
 
 @pytest.mark.extended
 def test_whoever_waits_is_told_why_and_ctrl_c_says_what_was_done(cluster: LiveCluster) -> None:
-    topic = cluster.topic("waits", replicas=2, configs={"min.insync.replicas": "2"})
+    topic = cluster.topic("waits", replication_factor=2, configs={"min.insync.replicas": "2"})
     leader = cluster.leader(topic)
     [other] = {
         replica.broker

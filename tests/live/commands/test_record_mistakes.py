@@ -54,7 +54,7 @@ def aged(*days: int) -> str:
 @pytest.fixture
 def orders(cluster: LiveCluster) -> str:
     """A topic with three partitions, of which each has its number as its only record."""
-    topic = cluster.topic(partitions=3)
+    topic = cluster.topic(num_partitions=3)
     with Producer(cluster.bootstrap) as producer:
         for partition in range(3):
             producer.send(topic, str(partition), partition=partition)

@@ -58,7 +58,7 @@ def test_production_is_read_once_and_each_test_finds_its_last_records(tmp_path: 
             schema, _ = registry.parse_with_references(
                 registry.register("orders-value", SchemaEntry(json.dumps(order)))
             )
-        production.topic("orders", partitions=3)
+        production.topic("orders", num_partitions=3)
         with production.producer() as producer:
             for number in range(10_500):
                 customer = {"id": number % 700, "email": f"{number % 700}@private.org"}

@@ -301,7 +301,9 @@ def test_a_group_is_never_moved_back_nor_changed_while_it_has_members(
     prod.commit("moved", {tp: 1})
     laptop.commit("moved", {tp: 3})
     prod.commit("active", {tp: 2})
-    with Consumer(cluster=LAPTOP, topics=name, group="active", auto_commit=False) as consumer:
+    with Consumer(
+        cluster=LAPTOP, topics=name, group_id="active", enable_auto_commit=False
+    ) as consumer:
         next(iter(consumer))
         result = copied(CopyRequest([name]))
     assert [(group.name, group.offsets) for group in result.groups] == [("active", 0), ("moved", 0)]
@@ -395,7 +397,7 @@ def test_a_new_topic_without_rules_is_called_unmasked_or_is_refused(
     source = own_cluster("copy-masked", brokers=1)
     first = f"a{is_strict}"
     new = f"b{is_strict}"
-    write(source.name, source.topic(first, partitions=2), range(2))
+    write(source.name, source.topic(first, num_partitions=2), range(2))
     (file := tmp_path / "mask.toml").write_text(f'[{first}]\nkey = "digits"')
     script = Script(lambda _: any(note.startswith(new) for note in script.notes))
     sides = (CopyEndpoint(name, ConnectionTarget(cluster=name)) for name in (source.name, LAPTOP))
@@ -466,7 +468,7 @@ def test_a_copy_follows_new_records_partitions_topics_and_offsets(
     """New partitions are copied (kafka-dev#91)."""
     monkeypatch.setattr(run, "SYNC_S", 0)
     source = own_cluster("copy-growing", brokers=1, options={"offsets.topic.num.partitions": "1"})
-    source.topic("grows", partitions=2)
+    source.topic("grows", num_partitions=2)
     write(source.name, "grows", range(2))
     tp = TopicPartition("grows", 2)
     has_grown = []
@@ -477,7 +479,7 @@ def test_a_copy_follows_new_records_partitions_topics_and_offsets(
             with Admin(cluster=source.name) as admin:
                 admin.add_partitions("grows", 3)
                 write(source.name, "grows", range(3, 6), partitions=3)
-                write(source.name, source.topic("late", partitions=2), range(2))
+                write(source.name, source.topic("late", num_partitions=2), range(2))
                 admin.commit("follower", {tp: 1})
         return progress.records == 7 and laptop.committed("follower") == {tp: 1}
 

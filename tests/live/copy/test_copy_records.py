@@ -93,8 +93,8 @@ def test_requests_shrink_for_a_target_that_closes_the_connection_above_a_size(
     """Event Hubs does that above this size."""
     options = {"socket.request.max.bytes": "1046528", "offsets.topic.num.partitions": "1"}
     target = own_cluster("copy-small-requests", brokers=1, options=options)
-    wide = cluster.topic(f"{topic}-wide", partitions=4)
-    target.topic(wide, partitions=4)
+    wide = cluster.topic(f"{topic}-wide", num_partitions=4)
+    target.topic(wide, num_partitions=4)
     expected_values = [b"%d" % number + bytes(1000) for number in range(6000)]
     with Producer(cluster.bootstrap) as producer:
         for number, value in enumerate(expected_values):

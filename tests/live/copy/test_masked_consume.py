@@ -43,7 +43,7 @@ class Source:
         self.cluster = cluster
         self.file = file
         self.name = f"orders{next(_numbers)}"
-        cluster.topic(self.name, partitions=1)
+        cluster.topic(self.name, num_partitions=1)
 
     def write(self, contents: Iterable[bytes | None]) -> None:
         with self.cluster.producer() as producer:
@@ -105,7 +105,7 @@ def test_the_fixture_has_the_records_of_a_masked_copy_and_can_be_read_back(
         target.copy(source.name, source=source.cluster.name, mask=source.file, strict=True)
         copied = [(x.key, x.value, list(x.headers)) for x in target.topic(source.name).records()]
     assert len(copied) == 40
-    back = source.cluster.topic(f"back-{source.name}", partitions=1)
+    back = source.cluster.topic(f"back-{source.name}", num_partitions=1)
     source.produce(result.stdout, back.name)
     assert [(x.key, x.value, list(x.headers)) for x in back.records()] == copied
     (file := tmp_path / "orders.jsonl").write_text(result.stdout)

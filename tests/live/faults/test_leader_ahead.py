@@ -28,7 +28,7 @@ def test_confirmed_records_are_lost_with_acks_1_and_no_broker_stays_paused(
     is_over = threading.Event()
 
     def write() -> None:
-        with Producer(cluster.bootstrap, acks=1, is_idempotent=False) as producer:
+        with Producer(cluster.bootstrap, acks=1, enable_idempotence=False) as producer:
             while not is_over.wait(0.002):
                 value = str(len(confirmed))
                 try:
@@ -72,7 +72,7 @@ def test_a_single_record_does_not_wait_in_the_sockets_of_the_paused_followers(
     """A follower that goes on reads its sockets in turn. It would find the first push before it
     learns that the leader has died."""
     with (
-        Producer(cluster.bootstrap, acks=1, is_idempotent=False) as producer,
+        Producer(cluster.bootstrap, acks=1, enable_idempotence=False) as producer,
         connect(cluster.name) as control,
         ThreadPoolExecutor() as threads,
     ):

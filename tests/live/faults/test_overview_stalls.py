@@ -159,7 +159,7 @@ def test_the_overview_shows_a_stall_for_as_long_as_a_producer_waits(
     seconds: int | None,
 ) -> None:
     cluster = own_cluster("stalls")
-    cluster.topic(TOPIC, partitions=len(PARTITIONS), configs={"min.insync.replicas": "2"})
+    cluster.topic(TOPIC, num_partitions=len(PARTITIONS), configs={"min.insync.replicas": "2"})
     begin, end = (
         (cluster.kill, cluster.start) if fault == "kill" else (cluster.pause, cluster.resume)
     )

@@ -34,7 +34,7 @@ def attached(cluster: LiveCluster) -> Iterator[Cluster]:
 def test_a_fault_counts_a_request_when_its_delay_begins(
     cluster: LiveCluster, attached: Cluster
 ) -> None:
-    topic = cluster.topic(partitions=2)
+    topic = cluster.topic(num_partitions=2)
     fault = attached.fault.request("Produce", delay=60, topic=topic, partition=1)
     with attached.producer() as producer:
         producer.send(topic, "served", partition=0)
@@ -88,7 +88,7 @@ def test_a_member_is_evicted(attached: Cluster, topic: str, protocol: str, is_st
 
 def test_all_members_of_a_share_group_are_evicted(attached: Cluster, topic: str) -> None:
     assert attached._own_admin.remove_members(topic) == []
-    with attached.share_consumer(topic, group=topic) as consumer:
+    with attached.share_consumer(topic, group_id=topic) as consumer:
         while not (members := attached._own_admin.describe_group(topic).members):
             consumer.poll(0.02)
         output = json.loads(ok("group", "evict", topic, "--all", "-c", "live", "-o", "json"))
@@ -99,7 +99,7 @@ def test_all_members_of_a_share_group_are_evicted(attached: Cluster, topic: str)
 def test_only_the_mistakes_during_a_watch_are_hazards(
     cluster: LiveCluster, attached: Cluster
 ) -> None:
-    right, wrong, grown = (cluster.topic(partitions=2) for _ in range(3))
+    right, wrong, grown = (cluster.topic(num_partitions=2) for _ in range(3))
 
     def write(topic: str, *partitions: int, acks: str = "all") -> None:
         settings = {"bootstrap.servers": attached.bootstrap, "acks": acks, "linger.ms": 0}

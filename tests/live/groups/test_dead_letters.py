@@ -38,7 +38,7 @@ def test_commands_say_where_a_record_went(cluster: LiveCluster) -> None:
     give_dead_letter_topic(cluster, cluster.topic("jobs"))
     with Producer(cluster.bootstrap) as producer:
         producer.send("jobs", "poison")
-    with ShareConsumer(cluster.bootstrap, "jobs", group="jobs") as member:
+    with ShareConsumer(cluster.bootstrap, "jobs", group_id="jobs") as member:
         member.reject(next(iter(member)))
     went = "offset 0 written to dlq.jobs-0 offset 0"
     at = ("-c", cluster.name)
@@ -63,7 +63,7 @@ def test_each_record_at_its_delivery_limit_gets_a_letter_while_leaders_are_kille
     with (
         Admin(cluster.bootstrap) as admin,
         Producer(cluster.bootstrap) as producer,
-        ShareConsumer(cluster.bootstrap, "jobs", group="jobs", max_records=1) as member,
+        ShareConsumer(cluster.bootstrap, "jobs", group_id="jobs", max_records=1) as member,
     ):
 
         def release() -> int:

@@ -88,7 +88,7 @@ def has_read_all(description: dict[str, object]) -> bool:
 
 
 def test_a_group_goes_on_where_it_was(cluster: LiveCluster) -> None:
-    topic = cluster.topic(partitions=3)
+    topic = cluster.topic(num_partitions=3)
     group = "goes-on"
     fill(cluster, topic, range(100))
     words = ("consume", topic, "-g", group, "--from", "start", "-c", "live")
@@ -109,7 +109,7 @@ def test_a_group_goes_on_where_it_was(cluster: LiveCluster) -> None:
 def test_a_signal_commits_what_was_printed_and_leaves(
     cluster: LiveCluster, start: Start, how: signal.Signals
 ) -> None:
-    topic = cluster.topic(partitions=2)
+    topic = cluster.topic(num_partitions=2)
     group = f"signal-{how.name}"
     fill(cluster, topic, range(50))
     process = start(
@@ -129,7 +129,7 @@ def test_a_signal_commits_what_was_printed_and_leaves(
 
 @pytest.mark.extended
 def test_groups_are_listed_described_reset_and_deleted(cluster: LiveCluster, start: Start) -> None:
-    topic = cluster.topic(partitions=3)
+    topic = cluster.topic(num_partitions=3)
     group = "told-of"
     fill(cluster, topic, range(60))
     process = start(
@@ -199,7 +199,7 @@ def test_groups_are_listed_described_reset_and_deleted(cluster: LiveCluster, sta
 
 @pytest.mark.extended
 def test_groups_of_the_consumer_protocol_are_shown_with_their_epochs(cluster: LiveCluster) -> None:
-    topic = cluster.topic(partitions=3)
+    topic = cluster.topic(num_partitions=3)
     group = "of-consumers"
     fill(cluster, topic, range(60))
     consumer = confluent_kafka.Consumer(
@@ -256,7 +256,7 @@ def test_groups_of_the_consumer_protocol_are_shown_with_their_epochs(cluster: Li
 def test_members_share_a_topic_while_their_coordinator_is_killed(
     cluster: LiveCluster, over: str, assignor: str
 ) -> None:
-    topic = cluster.topic(partitions=6)
+    topic = cluster.topic(num_partitions=6)
     group = f"killed-{over}-{assignor}"
     fill(cluster, topic, range(300))
 
@@ -269,8 +269,8 @@ def test_members_share_a_topic_while_their_coordinator_is_killed(
         return Consumer(
             reach,
             [topic],
-            group=group,
-            auto_commit=False,
+            group_id=group,
+            enable_auto_commit=False,
             membership=MembershipSettings(session_ms=6_000, assignor=assignor),
         )
 
@@ -316,7 +316,7 @@ def test_members_share_a_topic_while_their_coordinator_is_killed(
 def test_our_members_lead_and_follow_those_of_a_stock_client(
     cluster: LiveCluster, assignor: str
 ) -> None:
-    topic = cluster.topic(partitions=5)
+    topic = cluster.topic(num_partitions=5)
     group = f"mixed-{assignor}"
     fill(cluster, topic, range(200))
     settings = {
@@ -359,8 +359,8 @@ def test_our_members_lead_and_follow_those_of_a_stock_client(
         our_consumer = Consumer(
             connect_over_tcp(cluster.bootstrap),
             [topic],
-            group=group,
-            auto_commit=False,
+            group_id=group,
+            enable_auto_commit=False,
             membership=MembershipSettings(session_ms=6_000, assignor=assignor),
         )
         work_until(lambda: sorted(counts()) == [2, 3], "they share, the stock client leads")
@@ -380,7 +380,7 @@ def test_our_members_lead_and_follow_those_of_a_stock_client(
 
 
 def test_a_group_that_assigns_in_another_way_is_told_of(cluster: LiveCluster) -> None:
-    topic = cluster.topic(partitions=1)
+    topic = cluster.topic(num_partitions=1)
     group = "another-way"
     settings = {
         "bootstrap.servers": cluster.bootstrap,
@@ -459,7 +459,7 @@ def test_a_share_group_is_created_inspected_and_deleted(cluster: LiveCluster, to
         in group("config", name, "-X", "share.delivery.count.limit=3").splitlines()[1]
     )
     with ShareConsumer(
-        cluster=cluster.name, topics=topic, group=name, acknowledgement="explicit"
+        cluster=cluster.name, topics=topic, group_id=name, acknowledgement="explicit"
     ) as consumer:
         [record] = consumer.poll(WAIT_LIMIT_S * 1000)
         consumer.release(record)
@@ -471,7 +471,7 @@ def test_a_share_group_is_created_inspected_and_deleted(cluster: LiveCluster, to
 
 
 def test_a_group_is_not_reset_while_one_of_its_partitions_is_offline(cluster: LiveCluster) -> None:
-    topic = cluster.topic(partitions=3, replicas=1)
+    topic = cluster.topic(num_partitions=3, replication_factor=1)
     group = "half-offline"
     fill(cluster, topic, range(30))
     reset = "group", "reset", group, "--topic", topic, "-c", "live", "--to"
@@ -492,7 +492,7 @@ def test_a_cooperative_member_that_closes_during_a_rebalance_commits(cluster: Li
     group = "closes-during-rebalance"
     fill(cluster, topic, range(1))
     settings = MembershipSettings(assignor=COOPERATIVE_STICKY, heartbeat_ms=100)
-    options = {"group": group, "auto_commit": False, "membership": settings}
+    options = {"group_id": group, "enable_auto_commit": False, "membership": settings}
     with Consumer(connect_over_tcp(cluster.bootstrap), [topic], **options) as member:
         records = wait_until(lambda: member.poll(20))
         ok("fault", "request", "--api", "JoinGroup", "--delay", "500ms", "-c", "live")

@@ -29,7 +29,7 @@ def jobs(cluster: LiveCluster, topic: str) -> str:
 
 def test_only_finished_records_are_accepted(cluster: LiveCluster, jobs: str) -> None:
     def fail_at_the_second() -> None:
-        with ShareConsumer(cluster.bootstrap, jobs, group=jobs) as consumer:
+        with ShareConsumer(cluster.bootstrap, jobs, group_id=jobs) as consumer:
             for record in consumer:
                 if record.offset == 1:
                     raise LookupError
@@ -38,7 +38,7 @@ def test_only_finished_records_are_accepted(cluster: LiveCluster, jobs: str) -> 
         fail_at_the_second()
     results: list[AcknowledgeResult] = []
     with ShareConsumer(
-        cluster="live", topics=jobs, group=jobs, max_records=1, on_acknowledged=results.append
+        cluster="live", topics=jobs, group_id=jobs, max_records=1, on_acknowledged=results.append
     ) as consumer:
         [record] = consumer.poll(WAIT_MS)
         assert (record.offset, record.delivery_count) == (1, 2)
@@ -55,7 +55,7 @@ def test_an_async_block_that_fails_releases_its_records(cluster: LiveCluster, jo
 
     async def take_one(*, fails: bool) -> None:
         async with AsyncShareConsumer(
-            cluster.bootstrap, jobs, group=jobs, max_records=1, on_acknowledged=results.append
+            cluster.bootstrap, jobs, group_id=jobs, max_records=1, on_acknowledged=results.append
         ) as consumer:
             await consumer.poll(WAIT_MS)
             if fails:
@@ -72,7 +72,7 @@ def test_renewed_and_released_records_come_again(cluster: LiveCluster, jobs: str
     async def work() -> list[tuple[int, int]]:
         deliveries = []
         async with AsyncShareConsumer(
-            cluster.bootstrap, jobs, group=jobs, acknowledgement="explicit"
+            cluster.bootstrap, jobs, group_id=jobs, acknowledgement="explicit"
         ) as consumer:
             actions = [consumer.accept, consumer.reject, consumer.release, consumer.renew]
             async for record in consumer:

@@ -75,7 +75,7 @@ def records_of(cluster, topic: str) -> list:
 
 
 def test_a_terminal_has_a_prompt_and_each_line_is_written_at_once(cluster, terminal):
-    topic = cluster.topic(partitions=3)
+    topic = cluster.topic(num_partitions=3)
     user, side = terminal
     options = f"--topic {topic}"
     with started("producer", cluster.bootstrap, options, stdin=side, stdout=side) as process:
@@ -90,7 +90,7 @@ def test_a_terminal_has_a_prompt_and_each_line_is_written_at_once(cluster, termi
 
 
 def test_lines_without_a_key_move_on_after_the_bytes_of_a_batch(cluster):
-    topic = cluster.topic(partitions=3)
+    topic = cluster.topic(num_partitions=3)
     run("producer", cluster.bootstrap, f"--topic {topic} --batch-size 100", f"{'x' * 60}\n" * 6)
     assert sorted(record.partition for record in records_of(cluster, topic)) == [0, 0, 1, 1, 2, 2]
 

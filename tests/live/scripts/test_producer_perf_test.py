@@ -19,7 +19,7 @@ def perf(cluster, topic: str, options: str) -> subprocess.CompletedProcess:
 
 
 def test_it_keeps_to_the_rate_and_its_figures_agree(cluster):
-    topic = cluster.topic(partitions=3)
+    topic = cluster.topic(num_partitions=3)
     result = perf(cluster, topic, "--num-records 501 --record-size 1024 --throughput 1000")
     assert "Python client" in result.stderr
     figures = re.findall(r"([\d.]+) (?:records|MB|ms)", result.stdout.splitlines()[-1])

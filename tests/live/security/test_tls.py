@@ -48,7 +48,7 @@ def settings(cluster: LiveCluster, **more: Any) -> dict[str, Any]:
 
 @pytest.mark.extended
 def test_records_are_produced_and_consumed_over_tls(tls_cluster: LiveCluster) -> None:
-    topic = tls_cluster.topic(partitions=3, replicas=3)
+    topic = tls_cluster.topic(num_partitions=3, replication_factor=3)
     values = [bytes([n % 256]) * (n * 37 % 40_000) for n in range(1000)]
     failed: list[Any] = []
 
@@ -110,13 +110,13 @@ def result(producer: Any, topic: str) -> int | None:
 @pytest.mark.extended
 def test_the_client_of_kcluster_finds_the_certificate_of_a_user(tls_cluster: LiveCluster) -> None:
     assert kcluster("cert", "client", "bob", "-c", tls_cluster.name).returncode == 0
-    topic = tls_cluster.topic(partitions=3, replicas=3)
+    topic = tls_cluster.topic(num_partitions=3, replication_factor=3)
     values = [bytes([n % 256]) * (n * 37 % 40_000) for n in range(1000)]
     with Producer(cluster=tls_cluster.name, user="bob") as producer:
         for n, value in enumerate(values):
             producer.send(topic, value, partition=n % 3)
     records: list[bytes] = []
-    with Consumer(cluster=tls_cluster.name, user="bob", topics=topic, group="bobs") as consumer:
+    with Consumer(cluster=tls_cluster.name, user="bob", topics=topic, group_id="bobs") as consumer:
         while len(records) < len(values):
             records += [record.record.value or b"" for record in consumer.poll()]
     assert sorted(records) == sorted(values)

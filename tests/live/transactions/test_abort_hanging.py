@@ -26,7 +26,7 @@ OwnCluster = Callable[..., LiveCluster]
 
 def test_the_step_of_status_ends_dozens_and_spares_a_live_one(own_cluster: OwnCluster) -> None:
     cluster = own_cluster("dozens", brokers=1)
-    topic = cluster.topic(partitions=12, replicas=1)
+    topic = cluster.topic(num_partitions=12, replication_factor=1)
     for index in range(36):
         write_hanging_transaction(cluster, TopicPartition(topic, index % 12))
     with (
@@ -52,7 +52,7 @@ def test_the_step_of_status_ends_dozens_and_spares_a_live_one(own_cluster: OwnCl
 
 def test_only_listed_transactions_that_still_hang_are_aborted(own_cluster: OwnCluster) -> None:
     cluster = own_cluster("changed", brokers=1)
-    tp = TopicPartition(cluster.topic(replicas=1), 0)
+    tp = TopicPartition(cluster.topic(replication_factor=1), 0)
     with Admin(cluster.bootstrap) as admin:
         write_hanging_transaction(cluster, tp)
         listed = find_hanging(admin)
@@ -64,7 +64,7 @@ def test_only_listed_transactions_that_still_hang_are_aborted(own_cluster: OwnCl
 
 def test_a_partition_without_a_leader_prevents_success(own_cluster: OwnCluster) -> None:
     cluster = own_cluster("offline", brokers=2)
-    topic = cluster.topic(partitions=2, replicas=1)
+    topic = cluster.topic(num_partitions=2, replication_factor=1)
     for index in range(2):
         write_hanging_transaction(cluster, TopicPartition(topic, index))
     cluster.stop(cluster.leader(topic, 1))
@@ -76,7 +76,7 @@ def test_a_partition_without_a_leader_prevents_success(own_cluster: OwnCluster) 
 def test_nothing_is_aborted_while_a_coordinator_is_down(own_cluster: OwnCluster) -> None:
     options = {"transaction.state.log.replication.factor": "1"}
     cluster = own_cluster("unknown", brokers=2, options=options)
-    tp = TopicPartition(cluster.topic(partitions=1, replicas=1), 0)
+    tp = TopicPartition(cluster.topic(num_partitions=1, replication_factor=1), 0)
     write_hanging_transaction(cluster, tp)
     [other] = {1, 2} - {cluster.leader(*tp)}
     with Admin(cluster=cluster.name) as admin:

@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 
 @pytest.mark.extended
 def test_an_open_transaction_is_explained_and_aborted(cluster: LiveCluster) -> None:
-    topic = cluster.topic(partitions=2)
+    topic = cluster.topic(num_partitions=2)
     producer = ConfluentKafka(cluster.bootstrap, topic)
     producer.begin(topic, [b"1", b"2"])
     listing: dict[str, Any] = json.loads(
@@ -121,7 +121,7 @@ def test_a_transaction_is_described_after_one_of_its_topics_was_deleted(
 
 
 def test_a_topic_stands_for_its_partitions(cluster: LiveCluster) -> None:
-    topic = cluster.topic(partitions=2)
+    topic = cluster.topic(num_partitions=2)
     lines = ok("transaction", "describe", topic, "-c", "live").splitlines()
     assert [line.partition(":")[0] for line in lines] == [f"{topic}-0", f"{topic}-1"]
     for words, why in (
@@ -162,7 +162,7 @@ def test_open_transactions_are_listed_first_or_alone(cluster: LiveCluster) -> No
 
 
 def test_a_lag_of_only_markers_is_told_from_one_with_a_record(cluster: LiveCluster) -> None:
-    topic = cluster.topic(partitions=3)
+    topic = cluster.topic(num_partitions=3)
     with Producer(cluster=cluster.name, transactional_id=topic) as producer, producer.transaction():
         for partition in range(3):
             producer.send(topic, b"1", partition=partition)

@@ -24,7 +24,7 @@ class Copier:
         from confluent_kafka import Consumer, Producer
 
         self.source = cluster.topic()
-        self.target = cluster.topic(partitions=2)
+        self.target = cluster.topic(num_partitions=2)
         servers = self.servers = {"bootstrap.servers": cluster.bootstrap}
         writer = Producer(servers)
         for number in range(RECORDS):
@@ -114,7 +114,7 @@ def test_offsets_of_an_aborted_transaction_do_not_count(cluster: LiveCluster, cl
     """TXN-11."""
     from confluent_kafka import Consumer, TopicPartition
 
-    topic = cluster.topic(partitions=2)
+    topic = cluster.topic(num_partitions=2)
     with contextlib.closing(client(cluster.bootstrap, topic)) as producer:
         for offset, commits in ((1, True), (2, False)):
             producer.begin(topic, [b"v"])

@@ -27,7 +27,7 @@ CLIENTS = [ConfluentKafka, KafkaPython, AioKafka]
 def test_consumers_read_what_was_committed_and_nothing_else(
     cluster: LiveCluster, client: Any
 ) -> None:
-    topic = cluster.topic(partitions=2)
+    topic = cluster.topic(num_partitions=2)
     with contextlib.closing(client(cluster.bootstrap, topic)) as producer:
         producer.begin(topic, [b"1", b"2"])
         producer.end(commits=True)
@@ -44,7 +44,7 @@ def test_a_new_producer_fences_the_old_one_and_aborts_its_transaction(
     cluster: LiveCluster, client: Any
 ) -> None:
     """TXN-5."""
-    topic = cluster.topic(partitions=2)
+    topic = cluster.topic(num_partitions=2)
     with contextlib.closing(client(cluster.bootstrap, topic)) as zombie:
         zombie.begin(topic, [b"of the zombie"])
         with contextlib.closing(client(cluster.bootstrap, topic)) as successor:
@@ -58,7 +58,7 @@ def test_a_new_producer_fences_the_old_one_and_aborts_its_transaction(
 @pytest.mark.extended
 def test_transactions_survive_the_death_of_each_broker(cluster: LiveCluster) -> None:
     """TXN-1, TXN-2. One broker is the coordinator, and others lead the partitions."""
-    topic = cluster.topic(partitions=2)
+    topic = cluster.topic(num_partitions=2)
     producer = ConfluentKafka(cluster.bootstrap, topic)
     for broker in (1, 2, 3):
         producer.begin(topic, [b"%d" % broker])

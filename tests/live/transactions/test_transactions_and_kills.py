@@ -67,7 +67,7 @@ def test_each_record_is_committed_once_while_coordinators_and_leaders_are_killed
     cluster: LiveCluster,
 ) -> None:
     """TXN-1, TXN-2."""
-    topic = cluster.topic(partitions=2)
+    topic = cluster.topic(num_partitions=2)
     writer = Writer(cluster.bootstrap, topic)
     writer.start()
     try:

@@ -58,7 +58,7 @@ def test_the_overview_follows_a_group_and_creates_no_topic(own_cluster, is_exter
 
 def test_a_partition_has_no_leader_for_as_long_as_a_client_cannot_read_it(own_cluster) -> None:
     cluster = own_cluster("unled")
-    tp = TopicPartition(cluster.topic(replicas=1), 0)
+    tp = TopicPartition(cluster.topic(replication_factor=1), 0)
     leader = cluster.leader(tp.topic)
     with connect_admin(ConnectionTarget(cluster="unled")) as admin:
         admin.offsets([tp])

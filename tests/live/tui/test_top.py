@@ -290,7 +290,7 @@ def test_pages_show_segments_logs_and_groups(cluster: LiveCluster, seen: str) ->
 
 @pytest.mark.extended
 def test_members_join_read_and_leave_a_group_by_keys(cluster: LiveCluster) -> None:
-    topic = cluster.topic(f"shared{time.time_ns() % 10**6}", partitions=2)
+    topic = cluster.topic(f"shared{time.time_ns() % 10**6}", num_partitions=2)
     group = f"team-{topic}"
     write(topic, 300)
     pids = []

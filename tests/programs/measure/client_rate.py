@@ -78,7 +78,7 @@ class Contender:
 def ours(name: str, where: dict[str, Any]) -> Contender:
     def write(topic: str, plan: Plan, value: bytes) -> None:
         with Producer(
-            **where, batch_bytes=BATCH_BYTES, linger_ms=LINGER_MS, compression=plan.codec
+            **where, batch_size=BATCH_BYTES, linger_ms=LINGER_MS, compression_type=plan.codec
         ) as producer:
             for number in range(plan.records):
                 producer.send(topic, value, plan.key(number))
@@ -176,7 +176,7 @@ def kafka_python(bootstrap: str) -> Contender:
 def cluster(bootstrap: str | None) -> Iterator[tuple[str, list[int], list[Contender]]]:
     """(bootstrap, pids of its brokers if they are known, our clients)."""
     if bootstrap is not None:
-        yield bootstrap, [], [ours("kcluster, TCP", {"where": bootstrap})]
+        yield bootstrap, [], [ours("kcluster, TCP", {"bootstrap_servers": bootstrap})]
         return
     with tempfile.TemporaryDirectory() as home, pytest.MonkeyPatch.context() as patch:
         patch.setenv("KCLUSTER_HOME", home)
@@ -187,7 +187,7 @@ def cluster(bootstrap: str | None) -> Iterator[tuple[str, list[int], list[Conten
                 [state.pid for state in made.states() if state.id > 0],
                 [
                     ours("kcluster, ZeroMQ", {"cluster": made.name}),
-                    ours("kcluster, TCP", {"where": made.bootstrap}),
+                    ours("kcluster, TCP", {"bootstrap_servers": made.bootstrap}),
                 ],
             )
         finally:

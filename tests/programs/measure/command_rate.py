@@ -108,7 +108,7 @@ class Comparison:
         ours = f"produce {topic}-kcluster {workload.produce}"
         kcats = f"-P -t {topic}-kcat {workload.kcat_produce}"
         for name, command in self._commands(ours, kcats).items():
-            target = self._cluster.topic(f"{topic}-{name}", partitions=workload.partitions)
+            target = self._cluster.topic(f"{topic}-{name}", num_partitions=workload.partitions)
             words = [word.replace(f"{topic}-kcluster", target.name) for word in command]
             self.runs[f"write {workload.name}"][name].append(run(words, lines, self._printed))
             ends = self._admin.offsets([(target.name, n) for n in range(workload.partitions)])
@@ -126,7 +126,7 @@ class Comparison:
         self._admin.delete_topics([f"{topic}-{name}" for name in ("kcat", *self._releases)])
 
     def short_commands(self) -> None:
-        self._cluster.topic("short", partitions=1)
+        self._cluster.topic("short", num_partitions=1)
         line = self._directory / "line"
         line.write_text("tea\n")
         rows = {

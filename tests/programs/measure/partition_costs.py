@@ -72,7 +72,7 @@ class Steps:
         self.cluster = self._open_cluster()
 
     def fill(self) -> None:
-        self.cluster.topic(TOPIC, self._partitions, replicas=3)
+        self.cluster.topic(TOPIC, self._partitions, replication_factor=3)
         with self.cluster.producer() as producer:
             for partition in range(self._partitions):
                 producer.send(TOPIC, b"x", partition=partition)

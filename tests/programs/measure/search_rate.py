@@ -66,7 +66,7 @@ def orders(first: int) -> bytes:
 def fill(bootstrap: str, size_bytes: int, codec: str) -> tuple[int, int]:
     """Write at least this number of bytes. Returns the numbers of records and of bytes."""
     with Admin(bootstrap) as admin:
-        admin.create_topic(TOPIC, partitions=6, replicas=1)
+        admin.create_topic(TOPIC, num_partitions=6, replication_factor=1)
     count = written = 0
     command = ["kcat", "-P", "-b", bootstrap, "-t", TOPIC, "-z", codec]
     with subprocess.Popen(command, stdin=subprocess.PIPE) as kcat:

@@ -76,10 +76,10 @@ def contenders(bootstrap: str | None) -> Iterator[dict[str, Commit]]:
     """Both clients, with a new topic of one partition."""
     topic = f"rate-{time.time_ns()}"
     with cluster(bootstrap) as (address, _, _), closing(Admin(address)) as admin:
-        admin.create_topic(topic, partitions=1)
+        admin.create_topic(topic, num_partitions=1)
         while not has_leaders(admin, topic):
             time.sleep(0.1)
-        with ours(topic, where=address) as first, confluent(topic, address) as second:
+        with ours(topic, bootstrap_servers=address) as first, confluent(topic, address) as second:
             first_broker = address.split(",")[0]
             yield {
                 f"kcluster to {first_broker}": first,

@@ -98,7 +98,7 @@ def main() -> None:
     parser.add_argument("--hours", type=float, default=24)
     count = int(parser.parse_args().hours * 3600) * SUBTASKS
     with Cluster(brokers=3) as cluster, Admin(cluster=cluster.name) as admin:
-        cluster.topic("orders", partitions=1)
+        cluster.topic("orders", num_partitions=1)
         admin.fence_producer("open")  # This creates the topic.
         empty_bytes = memory_bytes(cluster)
         write_ids(cluster, count)

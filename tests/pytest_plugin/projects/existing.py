@@ -11,7 +11,7 @@ from kcluster import Cluster
 
 @pytest.mark.parametrize("number", range(4))
 def test_topics_are_those_of_the_test(kcluster: Cluster, number: int) -> None:
-    orders = kcluster.topic("orders", partitions=number + 1)
+    orders = kcluster.topic("orders", num_partitions=number + 1)
     orders.send(str(number))
     assert [record.value for record in orders.records(count=1)] == [b"%d" % number]
     kcluster.wait_for_isr("orders")

@@ -5,7 +5,7 @@ import pytest
 
 @pytest.fixture(scope="module")
 def service(kcluster_session):
-    kcluster_session.topic("kept", partitions=1).send("first")
+    kcluster_session.topic("kept", num_partitions=1).send("first")
     return kcluster_session
 
 

@@ -14,7 +14,7 @@ LEAKED: list[Producer] = []
 
 @pytest.mark.parametrize("number", range(200))
 def test_only_its_own_records_arrive(kcluster_fresh: Cluster, number: int) -> None:
-    orders = kcluster_fresh.topic("orders", partitions=1)
+    orders = kcluster_fresh.topic("orders", num_partitions=1)
     for earlier in LEAKED:
         earlier.produce("orders", b"foreign")
     producer = Producer({"bootstrap.servers": kcluster_fresh.bootstrap, "log_level": 0})

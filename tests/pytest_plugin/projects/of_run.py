@@ -17,7 +17,7 @@ def test_the_application_uses_the_same_cluster(kcluster: Cluster) -> None:
 
 def test_its_topics_are_there_and_empty(kcluster: Cluster) -> None:
     assert kcluster.status().is_healthy
-    assert kcluster.topic("orders", partitions=2).records() == []
+    assert kcluster.topic("orders", num_partitions=2).records() == []
     kcluster.close()
 
 

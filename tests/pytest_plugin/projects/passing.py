@@ -16,7 +16,7 @@ left: list[Producer] = []
 
 def test_a_cluster_is_broken(kcluster: Cluster, kcluster_bootstrap: str) -> None:
     assert kcluster_bootstrap == kcluster.bootstrap
-    orders = kcluster.topic("orders", partitions=2)
+    orders = kcluster.topic("orders", num_partitions=2)
     orders.send("book")
     kcluster.kill(leader_of="orders-0")
     kcluster.pause(follower_of="orders-1")
@@ -26,7 +26,7 @@ def test_a_cluster_is_broken(kcluster: Cluster, kcluster_bootstrap: str) -> None
 def test_the_next_test_has_the_same_cluster_repaired_and_empty(kcluster: Cluster) -> None:
     assert kcluster is seen[0]
     assert kcluster.status().is_healthy
-    assert kcluster.topic("orders", partitions=3).records() == []
+    assert kcluster.topic("orders", num_partitions=3).records() == []
 
 
 async def _use(cluster: AsyncCluster) -> None:

@@ -34,7 +34,7 @@ def _small_files() -> None:
 
 
 def test_a_cluster_starts_and_notices_dead_brokers(kcluster: Cluster) -> None:
-    orders = kcluster.topic("orders", partitions=1)
+    orders = kcluster.topic("orders", num_partitions=1)
     orders.send("book")
     kcluster.kill(1)
     assert kcluster.start() == [1]
@@ -55,7 +55,7 @@ def test_deadlines_pass_while_the_clock_stands_still(kcluster: Cluster) -> None:
     orders.send("book")
     [record] = orders.records(count=1)
     assert record.timestamp == 1_767_225_600_000
-    with kcluster.consumer("orders", group="billing") as consumer:
+    with kcluster.consumer("orders", group_id="billing") as consumer:
         assert consumer.poll(5000)
         assert consumer.poll(50) == []
     with pytest.raises(ClusterTimeout):

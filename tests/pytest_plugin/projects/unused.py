@@ -8,7 +8,7 @@ def test_without_a_cluster() -> None:
     loaded = {
         name for name in sys.modules if name.partition(".")[0] in ("kcluster", "zmq", "msgspec")
     }
-    assert loaded == {"kcluster", "kcluster.old_names", "kcluster.pytest_plugin"}
+    assert loaded == {"kcluster", "kcluster.pytest_plugin"}
 
 
 def test_modules_are_not_rewritten() -> None:

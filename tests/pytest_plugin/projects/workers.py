@@ -11,5 +11,5 @@ from kcluster import Cluster
 
 @pytest.mark.parametrize("partitions", range(1, 9))
 def test_topics_have_the_same_name(kcluster: Cluster, partitions: int, worker_id: str) -> None:
-    kcluster.topic("orders", partitions=partitions).send("book")
+    kcluster.topic("orders", num_partitions=partitions).send("book")
     Path(kcluster.name).write_text(f"{worker_id} {kcluster.port}")

@@ -33,9 +33,9 @@ class Way:
     admin: Admin
     topics: list[str] = field(default_factory=list)
 
-    def topic(self, partitions: int = 1, **configs: str) -> str:
+    def topic(self, num_partitions: int = 1, **configs: str) -> str:
         name = f"suite-{time.time_ns() % 10**10}-{next(_numbers)}"
-        self.admin.create_topic(name, partitions, configs=configs)
+        self.admin.create_topic(name, num_partitions, configs=configs)
         self.topics.append(name)
         wait_until(lambda: self._is_ready(name), "the topic has leaders")
         return name

@@ -120,8 +120,8 @@ class LiveCluster:
         self,
         name: str = "",
         *,
-        partitions: int = 1,
-        replicas: int = -1,
+        num_partitions: int = 1,
+        replication_factor: int = -1,
         configs: dict[str, str] | None = None,
     ) -> str:
         """A new topic; its name."""
@@ -134,8 +134,8 @@ class LiveCluster:
                 topics=[
                     create_topics.CreatableTopic(
                         name=name,
-                        num_partitions=partitions,
-                        replication_factor=replicas,
+                        num_partitions=num_partitions,
+                        replication_factor=replication_factor,
                         configs=[
                             create_topics.CreatableTopicConfig(name=key, value=value)
                             for key, value in (configs or {}).items()

@@ -19,8 +19,8 @@ def join_group() -> Consumer:
     return Consumer(
         SERVERS,
         "in",
-        group="app",
-        auto_commit=False,
+        group_id="app",
+        enable_auto_commit=False,
         isolation_level="read_committed",
         membership=MembershipSettings(instance_id="app"),
     )

@@ -21,7 +21,7 @@ def sink(is_early: bool) -> None:
 
     servers = os.environ["KAFKA_BOOTSTRAP_SERVERS"]
     with (
-        Consumer(servers, "orders", group="sink", auto_commit=False) as consumer,
+        Consumer(servers, "orders", group_id="sink", enable_auto_commit=False) as consumer,
         Path("rows").open("ab", buffering=0) as rows,
     ):
         while True:
@@ -39,7 +39,7 @@ def fork(is_early: bool) -> None:
 
     servers = os.environ["KAFKA_BOOTSTRAP_SERVERS"]
     with (
-        Consumer(servers, "orders", group="fork", auto_commit=False) as consumer,
+        Consumer(servers, "orders", group_id="fork", enable_auto_commit=False) as consumer,
         Producer(servers) as producer,
     ):
         while True:

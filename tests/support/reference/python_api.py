@@ -15,16 +15,19 @@ from kcluster.client import consumer_machines, producer_base, share_consumer_bas
 from kcluster.client_core import argument_types, results
 from kcluster.cluster import faults, process_lookup, topic
 from kcluster.observe import snapshot
+from kcluster.tools.copy import report as copy_report
+from kcluster.tools.trials import report as trial_report
 from kcluster.wire.bus import servers
+from kcluster.wire.bus.faults import ActiveFault
 from tests.support.reference import source
 from tests.support.reference.markdown import fenced, inline, page, prose, table
 from tests.support.reference.source import Member
 
 INTRODUCTION = """\
-This page has the signatures and docstrings of the public names. They keep working in later \
-releases; a new name that is not listed here may change. The guides to \
-[pytest](../guides/pytest.md) and to [the Python client](../guides/python-client.md) show them in \
-use."""
+This page has the signatures and docstrings of the public names. A release changes them only \
+where users gain from it, and [Upgrading](upgrading.md) then has the step. A name that is not \
+listed here may change without notice. The guides to [pytest](../guides/pytest.md) and to \
+[the Python client](../guides/python-client.md) show these names in use."""
 
 CLUSTER = (
     kcluster.Cluster,
@@ -50,19 +53,40 @@ ALIASES = {
     consumer_machines: "GroupProtocol OffsetReset",
     share_consumer_base: "Acknowledgement",
     results: "GroupState TransactionState",
-    snapshot: "Health ServerState",
+    snapshot: "Health ServerState ReplicaRole",
+    trial_report: "OutcomeName",
     servers: "ProcessStateName",
 }
 """The names of types that signatures use, by their modules."""
 
-UNLISTED = (kcluster.ClusterImage,)
-"""The members of these classes are kcluster's own state, so the page only names the classes."""
+RESULTS = (
+    snapshot.BrokerStatus,
+    snapshot.PartitionStatus,
+    snapshot.ReplicaStatus,
+    ActiveFault,
+    copy_report.CopyPlan,
+    copy_report.CopyResult,
+    copy_report.CopyProblem,
+    trial_report.Report,
+    trial_report.TrialReport,
+    trial_report.TrialFinding,
+)
+"""No package exports these results, because programs only read their fields."""
+
+INTERNAL_NAMES = {
+    "ClusterImage", "ConnectionLost", "Future", "Message", "Operation", "Pause", "ResponseReceived",
+    "SendRequest", "StartOperation", "Transport",
+}  # fmt: skip
+INTERNAL_METHODS = {"Admin.ask", "Admin.do", "Cluster.image"}
+"""kcluster's commands and tools use these names and methods, and the page does not list them."""
 
 
 def text() -> str:
     shown = {*CLUSTER, *CLIENTS, kcluster.run_trials}
     exported = {
-        module: {name: getattr(module, name) for name in sorted(module._MODULES)}
+        module: {
+            name: getattr(module, name) for name in sorted(module._MODULES.keys() - INTERNAL_NAMES)
+        }
         for module in (kcluster, client)
     }
     all_values = list(dict.fromkeys(v for names in exported.values() for v in names.values()))
@@ -91,6 +115,13 @@ def text() -> str:
 
     parts.append("## Types of arguments and states")
     parts.append("\n".join(_aliases()))
+
+    parts.append("## Fields of results")
+    parts.append("`Cluster.status`, `Cluster.copy` and `run_trials` return these objects.")
+    for cls in RESULTS:
+        members = source.members(cls)
+        fields = [_attribute(members[name]) for name in cls.__struct_fields__]
+        parts += [f"### {cls.__name__}", prose(_doc(cls)), "\n".join(fields)]
 
     for module, names in exported.items():
         parts.append(f"## Further names in {module.__name__}")
@@ -129,8 +160,11 @@ def _doc(cls: type) -> str:
 
 
 def _public(cls: type) -> dict[str, Member]:
+    owner = cls.__name__.removeprefix("Async")
     return {
-        name: member for name, member in source.members(cls).items() if not name.startswith("_")
+        name: member
+        for name, member in source.members(cls).items()
+        if not name.startswith("_") and f"{owner}.{name}" not in INTERNAL_METHODS
     }
 
 
@@ -274,8 +308,6 @@ def _further(module: ModuleType, name: str, value: Any) -> Iterator[str]:
             )
         else:
             yield f"Members: {', '.join(f'`{member_name}`' for member_name in value.__members__)}."
-    elif value in UNLISTED:
-        yield prose(_doc(value))
     else:
         yield prose(_doc(value))
         yield "\n".join(

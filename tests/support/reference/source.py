@@ -66,13 +66,10 @@ def declared_in(body: list[ast.stmt], module: str) -> Iterator[Member]:
 
 def members(cls: type) -> dict[str, Member]:
     """The members of a class and of its bases in kcluster, with the attributes that constructors
-    set. Fields are in their order. A member without a docstring has that of its base. Old names are
-    left out."""
+    set. Fields are in their order. A member without a docstring has that of its base."""
     members_by_name: dict[str, Member] = {}
     bases = [base for base in cls.__mro__ if base.__module__.startswith("kcluster.")]
     for base in bases:
-        if base.__module__ == "kcluster.old_names.renamed":
-            continue
         declared = list(declared_in(declaration(base).body, base.__module__))
         for constructor in [member.node for member in declared if member.name == "__init__"]:
             declared += [
@@ -110,8 +107,7 @@ def signature(name: str, function: Member) -> str:
 
     def text(argument: ast.arg, default: ast.expr | None = None) -> str:
         kind = f": {ast.unparse(argument.annotation)}" if argument.annotation else ""
-        is_optional = default is not None and ast.unparse(default) != "REQUIRED"
-        value = f" = {value_text(default, function.module)}" if is_optional else ""
+        value = "" if default is None else f" = {value_text(default, function.module)}"
         return argument.arg + kind.replace("'", '"') + value
 
     positional = [*arguments.posonlyargs, *arguments.args]
@@ -120,7 +116,7 @@ def signature(name: str, function: Member) -> str:
     if arguments.vararg or arguments.kwonlyargs:
         parts.append(f"*{text(arguments.vararg)}" if arguments.vararg else "*")
     parts += map(text, arguments.kwonlyargs, arguments.kw_defaults)
-    if arguments.kwarg and "Unpack[Old" not in text(arguments.kwarg):  # former names of arguments
+    if arguments.kwarg:
         parts.append(f"**{text(arguments.kwarg)}")
     parts = [part for part in parts if part not in ("self", "cls") and part[0] != "_"]
     result = "" if function.annotation in ("", "None") else f" -> {function.annotation}"

@@ -62,7 +62,7 @@ def scripts_cluster(live_home: Path) -> Iterator[LiveCluster]:
     cluster = LiveCluster("scripts", options=options)
     try:
         with Admin(cluster.bootstrap) as admin:
-            admin.create_topic("any", partitions=1)
+            admin.create_topic("any", num_partitions=1)
             admin.commit("any", {TopicPartition("any", 0): 0}, share=True)
             admin.delete_group("any")
             admin.fence_producer("any")

@@ -48,7 +48,7 @@ def written(*records: Record, **configs: str) -> list[Given]:
 
 def committed(offset: int) -> Given:
     def commit(context: CaseContext) -> None:
-        with Consumer(context.cluster.bootstrap, group="g") as consumer:
+        with Consumer(context.cluster.bootstrap, group_id="g") as consumer:
             consumer.commit({TopicPartition("t", 0): offset})
 
     return commit
@@ -57,7 +57,7 @@ def committed(offset: int) -> Given:
 def active_member(context: CaseContext) -> None:
     """Let a member of the group g read another topic until the program has ended."""
     consumer = context.cleanups.enter_context(
-        Consumer(context.cluster.bootstrap, "other", group="g")
+        Consumer(context.cluster.bootstrap, "other", group_id="g")
     )
     wait_until(lambda: consumer.poll(50) or consumer.assignment, "the member has joined")
     has_ended = Event()

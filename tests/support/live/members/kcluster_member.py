@@ -28,9 +28,9 @@ def main() -> None:
     consumer = Consumer(
         member_options.bootstrap,
         member_options.topic,
-        group=member_options.group,
+        group_id=member_options.group,
         group_protocol=member_options.protocol,
-        auto_commit=False,
+        enable_auto_commit=False,
         membership=membership(member_options),
         on_assigned=lambda partitions: member.assigned(tp.partition for tp in partitions),
         on_revoked=revoked,
