@@ -56,12 +56,22 @@ if TYPE_CHECKING:
     from kcluster.errors import TransactionAborted as TransactionAborted
     from kcluster.errors import Unhealthy as Unhealthy
     from kcluster.errors import UsageError as UsageError
+    from kcluster.observe.snapshot import BrokerStatus as BrokerStatus
     from kcluster.observe.snapshot import ClusterSnapshot as ClusterSnapshot
+    from kcluster.observe.snapshot import PartitionStatus as PartitionStatus
+    from kcluster.observe.snapshot import ReplicaStatus as ReplicaStatus
     from kcluster.supervisor_client.cleanup import CleanedPartition as CleanedPartition
     from kcluster.supervisor_client.client_settings import ClientSettings as ClientSettings
+    from kcluster.tools.copy.report import CopyPlan as CopyPlan
+    from kcluster.tools.copy.report import CopyProblem as CopyProblem
     from kcluster.tools.copy.report import CopyReport as CopyReport
+    from kcluster.tools.copy.report import CopyResult as CopyResult
     from kcluster.tools.trials.engine import run_trials as run_trials
+    from kcluster.tools.trials.report import Report as Report
+    from kcluster.tools.trials.report import TrialFinding as TrialFinding
+    from kcluster.tools.trials.report import TrialReport as TrialReport
     from kcluster.wire.bus.events import ClusterEvent as ClusterEvent
+    from kcluster.wire.bus.faults import ActiveFault as ActiveFault
     from kcluster.wire.bus.monitoring import ClientConnection as ClientConnection
     from kcluster.wire.security import Security as Security
 
@@ -87,12 +97,14 @@ _NAMES = {
         " KclusterError NotFound NotRunning ProducerFailed ProducerFenced TimedOut"
         " TransactionAborted Unhealthy UsageError"
     ),
-    "observe.snapshot": "ClusterSnapshot",
+    "observe.snapshot": "BrokerStatus ClusterSnapshot PartitionStatus ReplicaStatus",
     "supervisor_client.cleanup": "CleanedPartition",
     "supervisor_client.client_settings": "ClientSettings",
-    "tools.copy.report": "CopyReport",
+    "tools.copy.report": "CopyPlan CopyProblem CopyReport CopyResult",
     "tools.trials.engine": "run_trials",
+    "tools.trials.report": "Report TrialFinding TrialReport",
     "wire.bus.events": "ClusterEvent",
+    "wire.bus.faults": "ActiveFault",
     "wire.bus.monitoring": "ClientConnection",
     "wire.security": "Security",
 }

@@ -36,11 +36,22 @@ def documented_names(package: Path, reference: Reference) -> dict[str, nodes.Sym
     with contextlib.chdir(package):
         modules = build.build(sources, options).files
     names = {}
-    for module in PACKAGES:
-        for name, symbol in modules[module].names.items():
-            if name in reference.names and symbol.module_public:
-                names[f"{module}.{name}"] = symbol.node
+    for name in reference.names:
+        symbols = {module: modules[module].names.get(name) for module in PACKAGES}
+        exported = {module: symbol.node for module, symbol in symbols.items() if symbol is not None}
+        # If packages have different classes of one name, the reference means the first.
+        meant = next(iter(exported.values()), None)
+        for module, node in exported.items():
+            if node is meant and symbols[module].module_public:
+                names[f"{module}.{name}"] = without_alias(node)
     return names
+
+
+def without_alias(node: nodes.SymbolNode) -> nodes.SymbolNode:
+    """Return the class for a name such as `TopicDescription`, which is only an alias of it."""
+    if isinstance(node, nodes.TypeAlias) and node.no_args:
+        return node.target.type
+    return node
 
 
 class Program:

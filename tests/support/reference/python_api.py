@@ -15,10 +15,8 @@ from kcluster.client import consumer_machines, producer_base, share_consumer_bas
 from kcluster.client_core import argument_types, results
 from kcluster.cluster import faults, process_lookup, topic
 from kcluster.observe import snapshot
-from kcluster.tools.copy import report as copy_report
 from kcluster.tools.trials import report as trial_report
 from kcluster.wire.bus import servers
-from kcluster.wire.bus.faults import ActiveFault
 from tests.support.reference import source
 from tests.support.reference.markdown import fenced, inline, page, prose, table
 from tests.support.reference.source import Member
@@ -59,26 +57,15 @@ ALIASES = {
 }
 """The names of types that signatures use, by their modules."""
 
-RESULTS = (
-    snapshot.BrokerStatus,
-    snapshot.PartitionStatus,
-    snapshot.ReplicaStatus,
-    ActiveFault,
-    copy_report.CopyPlan,
-    copy_report.CopyResult,
-    copy_report.CopyProblem,
-    trial_report.Report,
-    trial_report.TrialReport,
-    trial_report.TrialFinding,
-)
-"""No package exports these results, because programs only read their fields."""
-
 INTERNAL_NAMES = {
     "ClusterImage", "ConnectionLost", "Future", "Message", "Operation", "Pause", "ResponseReceived",
     "SendRequest", "StartOperation", "Transport",
 }  # fmt: skip
-INTERNAL_METHODS = {"Admin.ask", "Admin.do", "Cluster.image"}
-"""kcluster's commands and tools use these names and methods, and the page does not list them."""
+INTERNAL_MEMBERS = {
+    "Admin.ask", "Admin.do", "Cluster.image", "CopyProblem.to_error",
+    "PartitionStatus.current_replicas", "PartitionStatus.leader_replica",
+}  # fmt: skip
+"""kcluster's commands and tools use these names and members, and the page does not list them."""
 
 
 def text() -> str:
@@ -115,13 +102,6 @@ def text() -> str:
 
     parts.append("## Types of arguments and states")
     parts.append("\n".join(_aliases()))
-
-    parts.append("## Fields of results")
-    parts.append("`Cluster.status`, `Cluster.copy` and `run_trials` return these objects.")
-    for cls in RESULTS:
-        members = source.members(cls)
-        fields = [_attribute(members[name]) for name in cls.__struct_fields__]
-        parts += [f"### {cls.__name__}", prose(_doc(cls)), "\n".join(fields)]
 
     for module, names in exported.items():
         parts.append(f"## Further names in {module.__name__}")
@@ -164,7 +144,7 @@ def _public(cls: type) -> dict[str, Member]:
     return {
         name: member
         for name, member in source.members(cls).items()
-        if not name.startswith("_") and f"{owner}.{name}" not in INTERNAL_METHODS
+        if not name.startswith("_") and f"{owner}.{name}" not in INTERNAL_MEMBERS
     }
 
 
