@@ -115,7 +115,7 @@ def test_each_transaction_counts_once_while_everything_moves_and_is_lost(seed: i
     cluster = FakeTransactionCoordinator(seed, protocol=1 + seed % 2)
     cluster.create("orders", 2)
     cluster.loss = 0.1
-    producer = Producer(cluster, batch_size=200, linger_ms=1, delivery_timeout_ms=20_000)
+    producer = Producer(cluster, batch_bytes=200, linger_ms=1, delivery_timeout_ms=20_000)
     expected_numbers: list[int] = []
     for number in range(40):
         draw = cluster.rng.random()

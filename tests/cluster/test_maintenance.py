@@ -63,7 +63,7 @@ def test_a_move_to_a_broker_that_is_down_times_out_and_is_cancelled(cluster: Clu
     assert cluster.image().configs
     with pytest.raises(ClusterTimeout):
         cluster.wait_for_reassignments(timeout=0)
-    with pytest.raises(Unhealthy, match=f"broker {dead} was killed"):
+    with pytest.raises(Unhealthy, match=f"broker {dead} is killed"):
         cluster.rolling_restart()
     assert cluster.cancel_reassignments() == [("orders", 0)]
     assert orders.partition(0).replicas == [old]
@@ -97,7 +97,7 @@ def test_what_cannot_be_moved_raises(cluster: Cluster) -> None:
     cases: list[tuple[dict[str, Any], type[Exception], str]] = [
         ({}, ArgumentError, "reassign needs one of"),
         ({"to": [1], "balance": True}, ArgumentError, "reassign needs one of"),
-        ({"replicas": 0}, ArgumentError, "at least 1 replica"),
+        ({"replication_factor": 0}, ArgumentError, "at least 1 replica"),
         ({"to": [1, 2, 9]}, NotFound, "no broker 9"),
         ({"to": [1, 1, 2]}, UsageError, "cannot have 3 replicas on 2 brokers"),
         ({"assignment": {("orders", 5): [1]}}, NotFound, "no topic or partition orders-5"),
@@ -120,7 +120,7 @@ def test_a_rolling_restart_that_cannot_finish_stops_no_broker(cluster: Cluster) 
     with pytest.raises(NotFound, match="no broker 9"):
         cluster.rolling_restart(1, 9)
     cluster.kill(controller=True)
-    with pytest.raises(Unhealthy, match="the coordinator was killed"):
+    with pytest.raises(Unhealthy, match="the coordinator is killed"):
         cluster.rolling_restart(timeout=1)
     assert [process.id for process in cluster.rolling_restart(0)] == [0]
     assert cluster._local.control.process_states()[1:] == before

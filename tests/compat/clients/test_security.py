@@ -124,7 +124,7 @@ def test_a_client_signs_in_and_gets_the_errors_of_kafka(client: str, secured: Cl
         secured.topic(f"{prefix}.records")
         secured.allow("alice", "write", topic=f"{prefix}.records")
         secured.allow("alice", "read", topic=f"{prefix}.records")
-        secured.allow("alice", "read", group=f"{prefix}.group")
+        secured.allow("alice", "read", group_id=f"{prefix}.group")
         login = replace(secured.client_settings("alice"), mechanism=mechanism)
         wrong = "wrong"
         refusal = expected.wrong_password

@@ -292,7 +292,7 @@ def test_the_documented_permissions_are_enough(
         as_alice = cluster.add_user("alice").java
         cluster.allow("alice", "read", topic=app.lines)
         cluster.allow("alice", "write", topic=app.counts)
-        cluster.allow("alice", "read", group=app.group)
+        cluster.allow("alice", "read", group_id=app.group)
         cluster.allow("alice", "write", transactional_id=f"{app.group}-*")
         for operation in "read", "write", "delete":
             cluster.allow("alice", operation, topic=f"{app.group}-*")

@@ -45,7 +45,7 @@ def test_many_send_at_once_and_one_reads_it_all(way: Way) -> None:
             await asyncio.gather(*(send(worker) for worker in range(20)))
         async with AsyncConsumer(topics=topic, **way.where) as consumer:
             records = [record async for record in consumer.read_to_end()]
-            assert sum((await consumer.ends()).values()) == len(records) == 20 * 201
+            assert sum((await consumer.end_offsets()).values()) == len(records) == 20 * 201
         for worker in range(20):
             values = [
                 int(record.value or b"") for record in records if record.key == b"%d" % worker

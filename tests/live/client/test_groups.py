@@ -222,7 +222,7 @@ def test_a_pattern_finds_a_topic_that_is_created_later(way: Way, protocol: str |
         way.wants(68)
     first = way.topic()
     fill(way, first, 1)
-    group = {} if protocol is None else {"group": f"pattern-{first}", "group_protocol": protocol}
+    group = {} if protocol is None else {"group_id": f"pattern-{first}", "group_protocol": protocol}
     pattern = re.compile(f"{first}(-later)?")
     timeouts = Timeouts(pattern_ms=100)
     with Consumer(topics=pattern, timeouts=timeouts, **group, **way.where) as consumer:

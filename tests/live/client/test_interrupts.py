@@ -167,7 +167,7 @@ def test_a_consumer_returns_each_record(
     topic = way.topic()
     is_share = "Share" in kind.__name__
     way.admin.alter_configs(topic, {"share.auto.offset.reset": "earliest"}, kind="group")
-    options = {"group": topic} if has_group else {}
+    options = {"group_id": topic} if has_group else {}
     settings = (ShareSettings if is_share else ConsumerSettings)(max_wait_ms=50)
     consumer = run(made(kind, topics=topic, settings=settings, **options, **way.where))
     got: list[Any] = []

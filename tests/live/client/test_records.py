@@ -58,7 +58,7 @@ def as_sent(consumed: ConsumerRecord) -> Sent:
 def test_everything_of_a_record_comes_back_and_others_read_it(way: Way, codec: str) -> None:
     topic = way.topic()
     records = some_records(100)
-    write(way, topic, records, compression=codec)
+    write(way, topic, records, compression_type=codec)
     assert [as_sent(record) for record in read(way, topic)] == records
     assert ConfluentKafka().read(way.bootstrap, topic, 100) == records
 
@@ -178,7 +178,7 @@ def test_a_consumer_seeks_forwards_and_backwards(way: Way) -> None:
         assert len(list(consumer.read_to_end())) == 200
         assert consumer.positions() == {tp: 200}
         assert consumer.assignment == [tp]
-        assert (consumer.beginnings(), consumer.ends()) == ({tp: 0}, {tp: 200})
+        assert (consumer.beginning_offsets(), consumer.end_offsets()) == ({tp: 0}, {tp: 200})
         assert consumer.offsets_for_time(NOW_MS + 150) == {tp: 150}
         assert consumer.offsets_for_time(NOW_MS + 1_000_000) == {tp: -1}
         for place, first in (

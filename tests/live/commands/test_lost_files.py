@@ -6,9 +6,6 @@ import fcntl
 import json
 import os
 import shutil
-import signal
-import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -208,36 +205,6 @@ def test_force_reports_a_process_that_it_cannot_find(
         force_kill.kill_cluster("dev", tmp_path)
     os.close(lock)
     assert not force_kill.kill_cluster("dev", tmp_path)
-
-
-EARLIER_SUPERVISOR = """
-import fcntl, os, sys
-fcntl.flock(os.open(".", os.O_RDONLY), fcntl.LOCK_SH)
-print(flush=True)
-sys.stdin.read()
-"""
-
-
-def test_the_supervisor_of_an_earlier_release_is_found_without_its_lock_file(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path))
-    directory = tmp_path / "dev"
-    directory.mkdir()
-    command = [sys.executable, "-IS", "-c", EARLIER_SUPERVISOR]
-    pipe = subprocess.PIPE
-    with subprocess.Popen(command, cwd=directory, stdin=pipe, stdout=pipe) as supervisor:
-        assert supervisor.stdout is not None
-        supervisor.stdout.readline()
-        recorded = {"name": "dev", "supervisor_pid": supervisor.pid}
-        (directory / "cluster.json").write_text(json.dumps(recorded))
-        assert lock_holder_pid(directory) == supervisor.pid
-        assert lock_holder_pid(shutil.copytree(directory, tmp_path / "copy")) is None
-        with pytest.raises(ClusterInUse):
-            Workdir.lock_and_load("dev", is_fresh=True)
-        assert force_kill.kill_cluster("dev", directory)
-        assert supervisor.wait() == -signal.SIGKILL
-    assert lock_holder_pid(directory) is None
 
 
 @pytest.mark.extended

@@ -167,7 +167,7 @@ def test_who_leads_nothing_is_noticed_all_the_same(
     assert [line.split()[-1] for line in result.stdout.splitlines()[:2]] == ["signalled", "died"]
     assert result.stderr.splitlines() == [
         "error: the step 'recovered' was not reached within 1s",
-        "the last step was elected: broker 2 is not back; broker 2 is killed",
+        "the last step was elected: broker 2 is not back; broker 2 was killed",
         "try: kcluster start-broker 2 -c idle",
     ]
 
