@@ -10,6 +10,7 @@ group_members  names the members of groups for users
 wording        puts counts, lists and durations into English
 limits         bounds of queues, buffers and messages
 user_files     reads the files of users within limits of size and nesting
+text_decoding  turns the bytes of users' files into text
 toml_outline   lists the keys and values of TOML with their places and depths
 quantities     parses numbers, sizes and durations as users type them
 clock          tells and measures real time, even while a test has frozen the clock

@@ -9,9 +9,12 @@ from __future__ import annotations
 
 import functools
 import itertools
+import re
+import unicodedata
 from pathlib import Path
 from typing import IO, Any, Final, NamedTuple
 
+from kcluster.basics.text_decoding import decode_text
 from kcluster.errors import InvalidInput, UsageError
 
 
@@ -29,7 +32,7 @@ LESSON: Final = FileKind("a lesson", 64 << 10)
 REASSIGNMENT: Final = FileKind("a reassignment file", 32 << 20)
 OFFSETS: Final = FileKind("a file of offsets", 16 << 20)
 PROPERTIES: Final = FileKind("a properties file", 1 << 20)
-CREDENTIALS: Final = FileKind("a file with certificates, keys or a token", 16 << 20)
+CREDENTIALS: Final = FileKind("a file with certificates, keys, a token or a password", 16 << 20)
 SCHEMA: Final = FileKind("a schema", 1 << 20, UsageError)
 """Each schema is stored in one record, which brokers limit to about this size."""
 
@@ -45,11 +48,19 @@ TOML_WORD_MAX: Final = 2_000
 """The most characters of a key or a number. Python converts no integer of more than 4,300 digits
 from or to text (`sys.int_info.default_max_str_digits`)."""
 
+_NO_LETTERS: Final = ("Zs", "Cf", "Pi", "Pf", "Ps", "Pe", "Po", "Pd", "Sm")
+"""Unicode categories of spaces, invisible characters, punctuation and mathematical symbols."""
+
 
 def read_file(path: Path, kind: FileKind) -> bytes:
     """Return the content of a file. Raises OSError, and UsageError if it is too large."""
     with path.open("rb") as stream:
         return read_stream(stream, str(path), kind)
+
+
+def read_file_as_text(path: Path, kind: FileKind) -> str:
+    """Return the text of a file. Raises OSError, and UsageError if it is too large or not text."""
+    return decode_text(read_file(path, kind), str(path))
 
 
 def read_stream(stream: IO[bytes], name: str, kind: FileKind) -> bytes:
@@ -74,6 +85,28 @@ def check_size(size: int, name: str, kind: FileKind) -> None:
         raise kind.error(f"{name} is too large", why)
 
 
+_read_pipe_once: Final = functools.cache(read_file_as_text)
+"""A command reads a TOML file several times, and a pipe would be empty from the second time on."""
+
+
+def read_toml_text(file: Path, hint: str = "") -> str:
+    """Return the text of a TOML file. Raises UsageError if it is too large or cannot be read."""
+    try:
+        read = _read_pipe_once if file.is_fifo() else read_file_as_text
+        return read(file, TOML)
+    except OSError as error:
+        raise InvalidInput(f"cannot read {file}", error.strerror or str(error), hint) from None
+
+
+def read_toml(file: Path, hint: str = "") -> dict[str, Any]:
+    """Read and parse a TOML file. Raises UsageError, which names the line, if that fails."""
+    text = read_toml_text(file, hint)
+    try:
+        return parse_toml(text, str(file))
+    except ValueError as error:
+        raise InvalidInput(f"{file} is not valid TOML", str(error), hint) from None
+
+
 def parse_toml(text: str, name: str) -> dict[str, Any]:
     """Parse the text of the file `name`. Raises InvalidInput if it exceeds a limit, and ValueError
     if it is not TOML. Callers share the result, so they must not change it."""
@@ -81,6 +114,22 @@ def parse_toml(text: str, name: str) -> dict[str, Any]:
         return _parse_toml_once(text)
     except InvalidInput as error:
         raise error.reworded(f"{name} {error.what}") from None
+    except ValueError as error:
+        # Before Python 3.14, tomllib has the number of the line only in its message.
+        match = re.search(r"at line (\d+)", str(error))
+        line = text.split("\n")[int(match[1]) - 1] if match else ""
+        if typographic_char := find_typographic_char(line.partition("#")[0]):
+            raise ValueError(f"{error}: there is {typographic_char}") from None
+        raise
+
+
+def find_typographic_char(text: str) -> str:
+    """Code point and name of the first typographic or invisible character, such as a curly quote or
+    a no-break space; "" if there is none. Word processors put them in place of ASCII characters."""
+    for letter in text:
+        if not letter.isascii() and unicodedata.category(letter) in _NO_LETTERS:
+            return f"U+{ord(letter):04X} {unicodedata.name(letter, 'unnamed').lower()}"
+    return ""
 
 
 @functools.lru_cache(maxsize=2)

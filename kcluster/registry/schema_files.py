@@ -26,6 +26,7 @@ from urllib.parse import unquote
 import msgspec
 
 from kcluster.basics import user_files
+from kcluster.basics.text_decoding import decode_text
 from kcluster.basics.wording import printable
 from kcluster.errors import InvalidInput, NotFound, UsageError
 from kcluster.registry.client import (
@@ -48,7 +49,6 @@ from kcluster.registry.formats.schema import (
     schema_class,
 )
 from kcluster.registry.schema_or_data import is_example_data
-from kcluster.text_formats.encodings import decode_file
 
 ENDINGS: Final = {".avsc": SchemaType.AVRO, ".json": SchemaType.JSON, ".proto": SchemaType.PROTOBUF}
 
@@ -516,8 +516,7 @@ def _is_data_file(path: Path, expects_schema: bool) -> bool:
     schema, so only its start is read."""
     if path.suffix.lower() != ".json" or not _is_schema_file(path):  # A pipe is read only once.
         return False
-    start = read_file_start(path)
-    text = start.decode(json.detect_encoding(start), errors="replace")
+    text = decode_text(read_file_start(path), str(path), is_strict=False)
     return is_example_data(text, expects_schema=expects_schema)
 
 
@@ -532,7 +531,7 @@ def read_file_start(path: Path) -> bytes:
 def _read_schema_text(path: Path) -> str:
     content = read_file_start(path)
     user_files.check_size(len(content) // _LETTER_BYTES_MAX, str(path), user_files.SCHEMA)
-    text = decode_file(content, str(path))
+    text = decode_text(content, str(path))
     user_files.check_size(len(text), str(path), user_files.SCHEMA)
     if not text.strip():
         raise UsageError(f"{path} is empty")

@@ -246,7 +246,7 @@ def client_settings(
 def _require_password(security_dir: Path, user: str, cluster: str) -> str:
     try:
         password = read_password(security_dir, user)
-    except (OSError, UnicodeDecodeError) as error:
+    except (OSError, UsageError) as error:
         raise UsageError(
             f"cannot read {password_file(security_dir, user)}",
             getattr(error, "strerror", None) or "it is not UTF-8 text",

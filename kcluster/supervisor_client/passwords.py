@@ -8,7 +8,6 @@ for programs and people on this machine that authenticate.
 
 from __future__ import annotations
 
-import codecs
 import os
 from pathlib import Path
 
@@ -78,31 +77,22 @@ def read_password_file(path: Path) -> str:
         password = _read_first_line(path.expanduser())
     except OSError as error:
         raise InvalidInput(f"cannot read {path}", str(error.strerror)) from None
-    except UnicodeDecodeError:
-        password = "\0"
-    if "\0" in password:  # UTF-16 without a byte order mark also looks like this
-        why = "it is not UTF-8 text"
-    elif len(password) > PASSWORD_MAX:
+    if len(password) > PASSWORD_MAX:
         why = f"its first line has more than {PASSWORD_MAX} characters"
     elif password.strip():
         return password
     else:
         why = "its first line is empty"
-    hint = "write the password into the first line, and save the file as UTF-8"
+    hint = "write the password into the first line"
     raise InvalidInput(f"there is no password in {path}", why, hint)
 
 
 def _read_first_line(path: Path) -> str:
-    """Return the first line of a file.
+    """Raises OSError, and UsageError if the file is too large or is not text."""
+    from kcluster.basics import user_files  # noqa: PLC0415 - most clusters have no passwords
 
-    Raises OSError, and UnicodeDecodeError when the file is not text in UTF-8, or in UTF-16 with a
-    byte order mark, as PowerShell writes it."""
-    with path.open("rb") as file:
-        start = file.read(8 * PASSWORD_MAX)
-    is_utf16 = start.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    decoder = codecs.getincrementaldecoder("utf-16" if is_utf16 else "utf-8-sig")()
-    text = decoder.decode(start)  # the last character may be cut off
-    return text.split("\n", 1)[0].removesuffix("\r")
+    line, _, _ = user_files.read_file_as_text(path, user_files.CREDENTIALS).partition("\n")
+    return line
 
 
 def write_password(security_dir: Path, user: str, password: str) -> None:

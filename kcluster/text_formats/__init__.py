@@ -6,6 +6,6 @@ record_file      a whole file of records, for `test-app` and kcluster.toml
 record_checks    the usual mistakes in such a file, and in the input of `produce`
 ambiguous_lines  the JSON lines that can be read as a whole record or as a value
 record_template  records as text, in the format of `consume -f`
-encodings        text files as editors save them, for commands that read such files
+record_lines     splits the input of `produce`, and files of records, into lines
 toml_keys        the keys of a TOML file, and their lines
 """

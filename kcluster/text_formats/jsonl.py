@@ -19,8 +19,8 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
+from kcluster.basics.user_files import find_typographic_char
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.text_formats.encodings import find_typographic_char
 from kcluster.wire.records.batches import Header
 
 EXAMPLE: Final = '{"key": "user-7", "value": "...", "headers": {"source": "web"}}'

@@ -7,10 +7,11 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+from kcluster.basics.text_decoding import SAVE_AS_UTF8, TextDecoder
 from kcluster.basics.wording import pluralize
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.text_formats import ambiguous_lines, jsonl, record_checks
-from kcluster.text_formats.encodings import LineReader, compression_error
+from kcluster.text_formats.record_lines import LineReader
 
 RECORDS_MAX: Final = 20_000
 FILE_BYTES_MAX: Final = 16 << 20
@@ -33,14 +34,12 @@ def read_records(
     if len(content) > FILE_BYTES_MAX:
         why = f"it has more than {FILE_BYTES_MAX >> 20} MiB; a few hundred records are enough"
         raise InvalidInput(f"{path} is too large", why)
-    reader = LineReader(is_json=True)
+    reader = LineReader(str(path), TextDecoder(), SAVE_AS_UTF8)
     numbered = enumerate(reader.feed(content, is_last=True), 1)
     lines = [(line, number) for number, line in numbered if line.strip()]
+    if reader.problem is not None:
+        raise reader.problem
     try:
-        if problem := compression_error(content):
-            raise problem
-        if reader.problem is not None:
-            raise reader.problem.reworded(hint="saving the file as UTF-8")
         texts = [line for line, _ in lines]
         if texts and record_checks.is_json_document(texts):
             what = "it is a JSON document, and not one record in each line"

@@ -37,7 +37,7 @@ def locate_key(file: Path, keys: Sequence[str | int]) -> str:
     name = file.name if file.parent == Path.cwd() else str(file)
     if not file.is_file():
         return name
-    from kcluster.text_formats.encodings import read_toml_text  # noqa: PLC0415 - only errors need it
+    from kcluster.basics.user_files import read_toml_text  # noqa: PLC0415 - only errors need it
 
     place = _index_keys(read_toml_text(file))
     for key in keys:

@@ -19,11 +19,11 @@ from hypothesis import strategies as st
 import kcluster
 from kcluster.basics import user_files
 from kcluster.basics.toml_outline import outline_toml
+from kcluster.basics.user_files import read_toml
 from kcluster.cluster.operations.reassignment_plan import parse_reassignment_file
 from kcluster.cluster.project import export, tables
 from kcluster.cluster.project.file import Project
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.text_formats.encodings import read_toml
 from kcluster.text_formats.toml_keys import locate_key
 
 PACKAGE = Path(kcluster.__file__).parent
@@ -57,9 +57,9 @@ READ_NO_FILE_OF_A_USER = {
         tools/trials/printing/history_file.py tui/web/server.py world/failpoints.py
         world/platform.py world/process_table.py""",
     "buffers, and our own processes": """
-        cli/scenario_step.py client/transport/tls_probe.py tools/chaos/load_checks/records.py
-        tools/trials/runs/program_instance.py tui/web/driver.py world/tcp/tls_handshakes.py
-        world/tcp/tls_stream.py""",
+        basics/text_decoding.py cli/scenario_step.py client/transport/tls_probe.py
+        tools/chaos/load_checks/records.py tools/trials/runs/program_instance.py
+        tui/web/driver.py world/tcp/tls_handshakes.py world/tcp/tls_stream.py""",
     "segments and records": "observe/files/dump.py cli/scripts/producer_perf_test.py",
     "the files of libpq, which reads them too": """
         tools/trials/dependency_addresses/environment.py tools/trials/postgres/source.py""",

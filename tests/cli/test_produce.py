@@ -15,7 +15,6 @@ from kcluster.cli.records import produce_input, sender, target_topic
 from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.errors import ApiError, ErrorCode, InvalidInput
-from kcluster.text_formats.encodings import LineReader
 from kcluster.text_formats.jsonl import InputRecord
 
 
@@ -24,7 +23,8 @@ def read(file: Path) -> list[tuple[int, bytes]]:
         return os.read(descriptor, 1000)
 
     with produce_input.open_input(file) as stream:
-        chunks = produce_input.read_lines(stream, LineReader(), read_chunk, checks_format=True)
+        reader = produce_input.make_line_reader(stream.name, "auto", is_json=False, delimiter=None)
+        chunks = produce_input.read_lines(stream, reader, read_chunk, checks_format=True)
         return [line for lines in chunks for line in lines]
 
 

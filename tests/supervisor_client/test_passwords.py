@@ -55,8 +55,6 @@ def test_a_password_is_read_as_editors_save_it(tmp_path: Path, content: bytes) -
     [
         (b"", "its first line is empty"),
         (b" \r\nsecret", "its first line is empty"),
-        (b"gr\xfcn", "it is not UTF-8 text"),
-        ("secret".encode("utf-16-le"), "it is not UTF-8 text"),
         (b"x" * 100_000, "its first line has more than 4096 characters"),
     ],
 )

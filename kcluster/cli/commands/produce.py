@@ -30,7 +30,7 @@ from kcluster.cli.records.target_topic import TargetTopic
 from kcluster.client.producer import Producer
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.text_formats import encodings
+from kcluster.text_formats import record_lines
 from kcluster.text_formats.ambiguous_lines import WholeRecordCheck
 from kcluster.text_formats.jsonl import InputRecord, Parse, parse_record
 from kcluster.text_formats.record_template import expand_escapes
@@ -109,8 +109,9 @@ def produce(
     encoding: str = option(
         "--encoding NAME",
         "Encoding of the input, such as windows-1252. auto: the encoding of its byte-order"
-        " mark, or else UTF-8. binary: bytes between newlines are written unchanged.",
-        encodings.AUTO,
+        " mark, or else UTF-8. binary: bytes between newlines are written unchanged, also zero"
+        " bytes and invalid UTF-8.",
+        record_lines.AUTO,
     ),
     request_timeout: str = option(
         "--request-timeout TIME",
@@ -169,7 +170,7 @@ def produce(
     kcluster produce accounts -K : --transaction transfer
     """
     at = cluster_hint_options(cluster, bootstrap)
-    encoding = encodings.normalize_encoding(encoding)
+    encoding = record_lines.normalize_encoding(encoding)
     if whole:
         _check_whole_input(value, key_delimiter, input_format, encoding)
     if value is not None and file is not None:
@@ -180,10 +181,11 @@ def produce(
     input_format = input_format or InputFormat.LINES
     delimiter = _parse_delimiter(key_delimiter, key, input_format)
     headers = _parse_headers(header or [])
-    reader = encodings.LineReader(
+    reader = produce_input.make_line_reader(
+        produce_input.input_name(file),
         encoding,
         is_json=input_format is InputFormat.JSONL or schema is not None,
-        source=f"kcluster produce {topic}{at}",
+        delimiter=delimiter,
     )
     is_typed = value is None and file is None and sys.stdin is not None and sys.stdin.isatty()
     delivery_timeout_ms = _parse_timeout_ms("--delivery-timeout", delivery_timeout)
@@ -236,12 +238,13 @@ def produce(
         if whole:
             lines = produce_input.read_whole(stream, session.read_chunk, is_json=schema is not None)
         elif value is None:
+            is_plain_text = checks_format and encoding != record_lines.BINARY
             lines = produce_input.read_lines(
                 stream,
                 reader,
                 session.read_chunk,
                 checks_format=checks_format,
-                suggests_whole=checks_format and delimiter is None,
+                suggests_whole=is_plain_text and delimiter is None,
             )
         else:
             lines = [[(1, os.fsencode(value))]]
@@ -271,7 +274,7 @@ def _check_whole_input(
         "a value": value is not None,
         "-K": key_delimiter is not None,
         "-i": input_format is not None,
-        "--encoding": encoding not in (encodings.AUTO, encodings.BINARY),
+        "--encoding": encoding not in (record_lines.AUTO, record_lines.BINARY),
     }
     for name, conflicts in is_given.items():
         if conflicts:

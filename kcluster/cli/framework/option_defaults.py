@@ -86,9 +86,9 @@ def read_values(config_files: list[Path]) -> Values:
 
 
 def _parse_toml(file: Path) -> dict[str, Any]:
-    from kcluster.text_formats import encodings
+    from kcluster.basics import user_files
 
-    return encodings.read_toml(file, "kcluster config path")
+    return user_files.read_toml(file, "kcluster config path")
 
 
 # --- for a command ----------------------------------------------------------------------------

@@ -117,10 +117,11 @@ def _cluster_in_unused_file(file: Path, context: Any) -> str | None:
         values |= option_defaults.values_in_file(file, command)
     except UsageError:
         from kcluster.basics import user_files
+        from kcluster.basics.text_decoding import decode_text
 
         with contextlib.suppress(OSError):
             start = user_files.read_start(file, user_files.TOML.bytes_max)
-            text = start.decode("utf-8-sig", "replace").replace("\r", "\n")
+            text = decode_text(start, str(file), is_strict=False)
             if match := _CLUSTER_LINE.search(text):
                 return match[1]
         return None

@@ -11,17 +11,23 @@ from pathlib import Path
 from typing import IO, Any
 
 from kcluster.basics.command_hints import shell_quote
+from kcluster.basics.text_decoding import TextDecoder, decode_text
 from kcluster.cli.framework import output
 from kcluster.errors import InvalidInput, KclusterError
 from kcluster.text_formats import ambiguous_lines, record_checks
-from kcluster.text_formats.encodings import LINE_BYTES_MAX, LineReader, decode_file, is_binary
 from kcluster.text_formats.jsonl import InputRecord, Parse, parse_record
+from kcluster.text_formats.record_lines import AUTO, BINARY, LINE_BYTES_MAX, LineReader
 
 STANDARD_INPUT = "the input"
 Lines = list[tuple[int, bytes]]
 """Lines that have arrived together, each after its number."""
 
 USE_WHOLE = "--whole writes all of it unchanged as one record"
+USE_ENCODING = "--encoding names another encoding, such as windows-1252 or utf-16-le"
+USE_BINARY = "--encoding binary writes the lines unchanged"
+
+TEXT_BYTES = b"\t\n\f\r\x1b" + bytes(range(0x20, 0x7F)) + bytes(range(0x80, 0x100))
+"""The bytes of text in UTF-8. Other control characters are a sign of binary data."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,10 +72,24 @@ def read_whole(
             raise InvalidInput(what, "a record cannot be that large")
     value = bytes(content)
     if is_json:
-        value = decode_file(value, stream.name).encode()
+        value = decode_text(value, stream.name).encode()
         if not value.strip():
             raise InvalidInput(f"{stream.name} is empty", "--schema needs a JSON value")
     yield [(1, value)]
+
+
+def make_line_reader(
+    name: str, encoding: str, *, is_json: bool, delimiter: bytes | None
+) -> LineReader:
+    """Return the reader for the input `name`, with the values of --encoding and -K."""
+    advice = USE_ENCODING if is_json else f"{USE_ENCODING}; {USE_BINARY}, and {USE_WHOLE}"
+    if encoding == BINARY:
+        return LineReader(name, None, advice)
+    allows_zero = b"\0" in (delimiter or b"")
+    if encoding == AUTO:
+        # Only in JSON do zero bytes prove UTF-16 or UTF-32. Other lines may be binary.
+        encoding = "" if is_json and not allows_zero else "utf-8"
+    return LineReader(name, TextDecoder(encoding, allows_zero=allows_zero), advice)
 
 
 def read_lines(
@@ -82,7 +102,7 @@ def read_lines(
 ) -> Iterator[Lines]:
     """Yield the lines of each chunk of the input, as soon as it arrives. With `checks_format`, the
     first lines that arrive together are judged by `warn_of_format`. With `suggests_whole`, the
-    first binary line gets a warning, and an error about the encoding names --whole."""
+    first line with control characters gets a warning."""
     number = 0
     is_last = False
     while not is_last:
@@ -94,7 +114,8 @@ def read_lines(
             if filled:
                 checks_format = False
                 warn_of_format(stream.name, filled)
-        if suggests_whole and is_binary(b"\n".join(lines)):
+        # A regular expression would take five times as long as `translate`.
+        if suggests_whole and b"".join(lines).translate(None, TEXT_BYTES):
             suggests_whole = False
             what = f"{stream.name} is binary, but it is split into records at each newline byte"
             output.warning(f"{what}; {USE_WHOLE}, and -i lines turns off this warning")
@@ -104,11 +125,7 @@ def read_lines(
             numbered = [(at, line) for at, line in numbered if line.strip()]
         yield numbered
         if reader.problem is not None:
-            problem = reader.problem
-            # Only the error for a line that is too long has no hint, and --whole would not help.
-            if suggests_whole and problem.hint:
-                raise problem.reworded(why=f"{problem.why}; if the input is binary, {USE_WHOLE}")
-            raise problem
+            raise reader.problem
 
 
 def parse_blocks(chunks: Iterable[Lines], parse: Parse, size: int) -> Iterator[list[InputRecord]]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import csv
 import re
 import time
@@ -312,18 +311,19 @@ def _quote(name: str) -> str:
 def _read_file(file: str, only_group: str | None) -> dict[str, Offsets]:
     """Return the offsets of each group in a file that --export has written."""
     try:
-        content = user_files.read_file(Path(file), user_files.OFFSETS)
-        if content.startswith((codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-            why = "save it as UTF-8 without one"
-            raise InvalidInput(f"{file} begins with a byte order mark", why)
-        rows = list(csv.reader(content.decode().rstrip("\n").split("\n"), strict=True))
-    except (OSError, UnicodeDecodeError, csv.Error) as error:
+        text = user_files.read_file_as_text(Path(file), user_files.OFFSETS)
+        numbered = enumerate(csv.reader(text.split("\n"), strict=True), 1)
+        rows = [(number, row) for number, row in numbered if "".join(row).strip()]
+    except (OSError, csv.Error) as error:
         raise InvalidInput(f"cannot read {file}", str(error)) from None
+    if not rows:
+        raise InvalidInput(f"{file} is empty")
+    _, first_row = rows[0]
     columns = ["GROUP", "TOPIC", "PARTITION", "OFFSET"]
-    if only_group is not None and len(rows[0]) < len(columns):
+    if only_group is not None and len(first_row) < len(columns):
         columns.remove("GROUP")
     plans: dict[str, Offsets] = {}
-    for number, row in enumerate(rows, 1):
+    for number, row in rows:
         line = f"line {number} of {file}"
         if len(row) != len(columns):
             raise InvalidInput(f"{line} is not {','.join(columns)}")

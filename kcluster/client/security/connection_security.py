@@ -19,6 +19,7 @@ from typing import Any, Final
 
 from kcluster.basics import user_files
 from kcluster.basics.addresses import format_address
+from kcluster.basics.text_decoding import decode_text
 from kcluster.client.security import key_stores
 from kcluster.client.security.settings import PEM, ClientSecurity
 from kcluster.client_core.authentication import SaslExchange, UnsupportedMechanism, choose_mechanism
@@ -274,7 +275,8 @@ def read_file_or_pem(path_or_pem: str, what: str) -> str:
     if PEM in path_or_pem:
         return path_or_pem
     try:
-        return key_stores.decode_text(_read_credentials(path_or_pem))
+        # The comments around PEM blocks can have any encoding.
+        return decode_text(_read_credentials(path_or_pem), path_or_pem, is_strict=False)
     except (OSError, ValueError) as error:
         why = error.strerror if isinstance(error, OSError) else ""
         raise InvalidInput(f"cannot read {what} in {path_or_pem}", why or str(error)) from None

@@ -8,7 +8,6 @@ Source: org.apache.kafka.common.security.ssl.DefaultSslEngineFactory of Apache K
 
 from __future__ import annotations
 
-import codecs
 import re
 import shlex
 from collections.abc import Callable, Mapping
@@ -16,13 +15,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from kcluster.basics import user_files
+from kcluster.basics.text_decoding import decode_text
 from kcluster.client.security.settings import PEM
 from kcluster.errors import InvalidInput
 
 JKS: Final = b"\xfe\xed\xfe\xed"
 """The first bytes of Java's own format."""
-
-UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 Warn = Callable[[str], None]
 
@@ -66,16 +64,16 @@ def _load_store(
             warn(f"{store}.location begins with ~, which only a shell replaces")
         path = Path(location)
         content = _read_store_file(path, f"{kind} store")
-        if PEM not in decode_text(content):
+        # PKCS12 is binary, and the comments around PEM blocks can have any encoding.
+        text = decode_text(content, location, is_strict=False)
+        if PEM not in text:
             converted = _pkcs12_to_pem(path, content, password or "", kind, warn)
             if properties.get(f"{store}.type", "JKS").upper() not in ("JKS", "PKCS12"):
                 warn(f"{path} needs {store}.type=PKCS12")
             if kind == "key" and password is None:
                 warn(f"{path} needs {store}.password")
             return converted
-        if content.startswith(UTF_16):
-            warn(f"{path} is saved as UTF-16")
-        texts = {location: decode_text(content)}
+        texts = {location: text}
     if not any(texts.values()):
         if password is not None:
             warn(f"{store}.password is set without {store}.location")
@@ -91,11 +89,6 @@ def _load_store(
             what = f"Java reads only the last of the certificates in one line of {name}"
             warn(f"{what}; write \\n after each END line")
     return normalize_pem("\n".join(texts.values()))
-
-
-def decode_text(content: bytes) -> str:
-    """Decode a file that may be PEM, as UTF-8 or UTF-16. Bytes of other encodings become U+FFFD."""
-    return content.decode("utf-16" if content.startswith(UTF_16) else "utf-8-sig", "replace")
 
 
 def normalize_pem(text: str) -> str:

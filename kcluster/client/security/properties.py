@@ -12,7 +12,6 @@ SaslConfigs of Apache Kafka 4.3.
 
 from __future__ import annotations
 
-import codecs
 import logging
 import re
 from collections.abc import Callable, Mapping
@@ -23,12 +22,13 @@ from typing import Final, NoReturn
 from urllib.parse import unquote, urlsplit
 
 from kcluster.basics import user_files
+from kcluster.basics.text_decoding import decode_text
 from kcluster.client.runners.driver import LOGGER
 from kcluster.client.security import jaas, key_stores
-from kcluster.client.security.settings import PEM, TLS_VERSIONS, ClientSecurity
+from kcluster.client.security.settings import TLS_VERSIONS, ClientSecurity
 from kcluster.client_core.credentials import MECHANISMS, OAUTHBEARER, PLAIN
 from kcluster.config.values import BLANKS
-from kcluster.errors import ConnectionOptions, InvalidInput, UsageError
+from kcluster.errors import ConnectionOptions, InvalidInput
 
 PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 
@@ -103,11 +103,11 @@ def read_properties(path: Path, *, may_be_empty: bool = False) -> dict[str, str]
 
 # --- the format of java.util.Properties ---------------------------------------------------------
 
-_COMMENT: Final = re.compile(r"(?:[ \t\f]*\\(?:\r\n?|\n))*[ \t\f]*[#!][^\r\n]*")
+_COMMENT: Final = re.compile(r"(?:[ \t\f]*\\\n)*[ \t\f]*[#!].*")
 """A backslash at the end of a comment does not continue it."""
-_LINE: Final = re.compile(r"((?:\\(?:\r\n|.|\Z)|[^\\\r\n])*)(?:\r\n|\r|\n|\Z)", re.DOTALL)
+_LINE: Final = re.compile(r"((?:\\(?:.|\Z)|[^\\\n])*)(?:\n|\Z)", re.DOTALL)
 """Matches a line together with its continuation lines."""
-_CONTINUATION: Final = re.compile(r"\\(?:\r\n?|\n|\Z)[ \t\f]*|(\\.)")
+_CONTINUATION: Final = re.compile(r"\\(?:\n|\Z)[ \t\f]*|(\\.)")
 """Matches a backslash before a line end. The group captures any other escape."""
 _PAIR: Final = re.compile(r"((?:\\.|[^\\=: \t\f])*)[ \t\f]*(?:[=:][ \t\f]*)?(.*)")
 _ESCAPE: Final = re.compile(r"\\(?:u([0-9a-fA-F]{4})|(.))")
@@ -116,20 +116,20 @@ _LETTERS: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 def parse_properties(content: bytes, file_name: str) -> dict[str, str]:
     """Parse the content of a Java properties file. For a repeated name, the last value counts.
-    Raises UsageError, which names the line, for characters of an uncertain encoding."""
-    text = _decode_content(content, file_name)
+    Raises UsageError, which names the line, for characters of an uncertain encoding.
+
+    The package `javaproperties` is not used, because its time is quadratic in the number of
+    continuation lines: a bundle of CA certificates in one setting takes it many seconds."""
+    try:
+        text = decode_text(content, file_name)
+    except InvalidInput:
+        # Editors save these files in Unicode, and Java in ISO 8859-1. With letters beyond ASCII, a
+        # file is hardly ever valid in both.
+        text = decode_text(content, file_name, encoding="latin-1")
     properties = {}
     position = 0
     start = 0
     line_number = 1
-    is_utf8 = not content.startswith(key_stores.UTF_16) and len(text) < len(content)
-
-    def file_and_line() -> str:
-        return f"{file_name}, line {line_number}"
-
-    def warn_java_would_misread(why: str) -> None:
-        _warn_java_incompatible(file_and_line(), why)
-
     while position < len(text):
         if comment := _COMMENT.match(text, position):
             position = comment.end()
@@ -137,6 +137,7 @@ def parse_properties(content: bytes, file_name: str) -> dict[str, str]:
         assert line is not None
         line_number += text.count("\n", start, line.start())
         start = line.start()
+        place = f"{file_name}, line {line_number}"
         position = max(line.end(), position + 1)
         joined = _CONTINUATION.sub(r"\1", line[1]).lstrip(" \t\f")
         if not joined:
@@ -148,18 +149,12 @@ def parse_properties(content: bytes, file_name: str) -> dict[str, str]:
         if re.search("[\x80-\x9f]", joined) or re.search("[\ud800-\udfff]", name + value):
             label = name if name and name.isprintable() else "a setting"
             raise InvalidInput(
-                f"{file_and_line()}: the value of {label} has a character of an unknown encoding",
+                f"{place}: the value of {label} has a character of an unknown encoding",
                 "Kafka reads these files as ISO 8859-1, and escapes as UTF-16",
                 r"write the character as an escape, such as \u20ac for the euro sign",
             )
         if any(letter == "u" for _, letter in _ESCAPE.findall(joined)):
-            warn_java_would_misread(r"\u begins no Unicode escape; write a backslash as \\")
-        if not start and content.startswith(codecs.BOM_UTF8):
-            warn_java_would_misread("a byte order mark counts as a part of the first name")
-        if is_utf8 and name in FOLLOWED and not joined.isascii() and PEM not in value:
-            warn_java_would_misread(
-                r"Kafka's tools do not read UTF-8; write an escape, such as \u00fc for ü"
-            )
+            _warn_java_incompatible(place, r"\u begins no Unicode escape; write a backslash as \\")
         properties[name] = value
     return properties
 
@@ -172,23 +167,6 @@ def _unescape(text: str) -> str:
         lambda match: chr(int(match[1], 16)) if match[1] else _LETTERS.get(match[2], match[2]), text
     )
     return units.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "surrogatepass")
-
-
-def _decode_content(content: bytes, place: str) -> str:
-    """Decode the file as UTF-16, UTF-8 or else ISO 8859-1.
-
-    Editors save these files in UTF-8, and Java in ISO 8859-1. With letters beyond ASCII, a file is
-    hardly ever valid in both.
-    """
-    try:
-        if content.startswith(key_stores.UTF_16):
-            _warn_java_incompatible(place, "it is saved as UTF-16")
-            return content.decode("utf-16")
-        return content.decode("utf-8-sig")
-    except UnicodeDecodeError:
-        if content.startswith((*key_stores.UTF_16, codecs.BOM_UTF8)):
-            raise UsageError(f"{place} is damaged", "it is not valid Unicode") from None
-        return content.decode("latin-1")
 
 
 def _warn_java_incompatible(place: str, why: str) -> None:

@@ -20,12 +20,12 @@ import msgspec
 
 from kcluster.basics import user_files
 from kcluster.basics.partitions import TopicPartition
+from kcluster.basics.text_decoding import decode_text
 from kcluster.basics.wording import join_with_and, pluralize
 from kcluster.cluster.operations.racks import NO_RACKS, Racks
 from kcluster.cluster.process_lookup import partition_states
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.text_formats.encodings import decode_file, detect_encoding, find_typographic_char
 
 Assignments = Mapping[TopicPartition, Sequence[int]]
 """Replicas by partition, the preferred leader first."""
@@ -293,15 +293,13 @@ class _ReassignmentFile(msgspec.Struct):
 
 def parse_reassignment_file(content: bytes, name: str) -> dict[TopicPartition, list[int]]:
     """Parse a plan. Raises UsageError when it is not valid; `name` is the name of the file."""
-    # UTF-8 is not decoded here, because fields that are ignored may have any bytes.
-    if detect_encoding(content, is_json=True):
-        content = decode_file(content, name, _EXAMPLE).encode()
-    user_files.check_json_nesting(content, name)
+    text = decode_text(content, name)
+    user_files.check_json_nesting(text.encode(), name)
     try:
-        file = msgspec.json.decode(content, type=_ReassignmentFile)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        file = msgspec.json.decode(text, type=_ReassignmentFile)
+    except msgspec.DecodeError as error:
         why = str(error)
-        typographic_char = find_typographic_char(content.decode(errors="ignore"))
+        typographic_char = user_files.find_typographic_char(text)
         if typographic_char and not isinstance(error, msgspec.ValidationError):
             why += f": there is {typographic_char}"
         raise InvalidInput(f"{name} is not a valid reassignment file", why, _EXAMPLE) from None

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from kcluster.basics.command_hints import COMMANDS, PROJECT_TABLES
 from kcluster.basics.subnets import SUBNET_NOTATION, is_malformed_subnet, parse_subnet
+from kcluster.basics.user_files import read_toml
 from kcluster.basics.wording import pluralize, similar_names
 from kcluster.cluster.project import tables as t
 from kcluster.cluster.security import RESOURCES, acl_for
@@ -23,7 +24,6 @@ from kcluster.errors import ApiError, InvalidInput, UsageError
 from kcluster.supervisor_client.emulated_release import parse_kafka_release
 from kcluster.supervisor_client.option_names import check_start_configs
 from kcluster.supervisor_client.passwords import ADMIN
-from kcluster.text_formats.encodings import read_toml
 from kcluster.text_formats.jsonl import InputRecord
 from kcluster.text_formats.record_file import read_records
 from kcluster.text_formats.toml_keys import flatten_table, locate_key, value_as_option_text

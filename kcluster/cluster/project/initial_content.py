@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 import msgspec
 from msgspec.structs import replace
 
+from kcluster.basics.user_files import read_toml
 from kcluster.cluster.project import broker_configs
 from kcluster.cluster.project.file import Project
 from kcluster.cluster.project.plan import OnNote, ProjectPlan
@@ -23,7 +24,6 @@ from kcluster.cluster.project.start_options import ClusterOrigin
 from kcluster.config.startup_settings import parse_settings
 from kcluster.errors import InvalidInput, Unhealthy, UsageError
 from kcluster.supervisor_client.cluster_file import ClusterFile
-from kcluster.text_formats.encodings import read_toml
 
 if TYPE_CHECKING:
     from kcluster.cluster.local_connection import LocalConnection

@@ -83,7 +83,7 @@ def read_lessons(directory: Path) -> list[ValidatedLesson]:
 def read_lesson(path: Path) -> ValidatedLesson:
     """Read a file. Raises UsageError that names the place of the first mistake."""
     try:
-        text = user_files.read_file(path, user_files.LESSON).decode()
+        text = user_files.read_file_as_text(path, user_files.LESSON)
         lesson = msgspec.convert(user_files.parse_toml(text, str(path)), Lesson)
         conditions = [list(_parse_conditions(lesson, step)) for step in range(len(lesson.steps))]
         awaited = [condition for step in conditions for condition in step]
@@ -92,7 +92,7 @@ def read_lesson(path: Path) -> ValidatedLesson:
             raise ValueError(f"{place}: {problem}")
     except msgspec.ValidationError as error:
         raise _lesson_error(f"{path} is not a lesson", _locate_error(str(error), STRUCTS)) from None
-    except (OSError, ValueError) as error:  # of TOML and UTF-8, too
+    except (OSError, ValueError) as error:  # of TOML, too
         raise _lesson_error(f"{path} is not a lesson", str(error)) from None
     texts = [lesson.end.why, *(text for step in lesson.steps for text in (step.do, step.then))]
     needs_groups = any(isinstance(condition, GroupCondition) for condition in awaited)

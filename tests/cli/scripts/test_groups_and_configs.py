@@ -81,7 +81,7 @@ def test_exported_offsets_are_read_back(tmp_path, capsys):
     assert group_offsets._read_file(str(file), only_group="d") == plans
 
 
-@pytest.mark.parametrize("content", [b"", b"t,0", b"t,0,x", b"t,0,1\n\nt,1,1", b'"t,0,1', b"\xff"])
+@pytest.mark.parametrize("content", [b"", b"t,0", b"t,0,x", b" \n\n", b'"t,0,1', b"\xff"])
 def test_a_damaged_file_of_offsets_is_refused(content, tmp_path):
     file = tmp_path / "offsets.csv"
     file.write_bytes(content)

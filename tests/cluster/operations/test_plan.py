@@ -120,11 +120,6 @@ def test_a_file_is_read_as_editors_save_it(encoding: str) -> None:
     assert parse_reassignment_file(PLAN.encode(encoding), "plan.json") == orders([3, 1])
 
 
-def test_an_ignored_field_may_be_in_a_legacy_encoding() -> None:
-    content = PLAN.replace("{", '{"note": "Grüße", ', 1).encode("windows-1252")
-    assert parse_reassignment_file(content, "plan.json") == orders([3, 1])
-
-
 def test_a_no_break_space_in_a_file_is_named() -> None:
     with pytest.raises(UsageError) as refused:
         parse_reassignment_file(PLAN.replace(" ", "\u00a0").encode(), "plan.json")

@@ -47,7 +47,7 @@ def test_java_connects_with_the_files_about_which_our_client_says_nothing(
     assert not {
         name: answer
         for (name, case), answer in zip(table.items(), answers, strict=True)
-        if (answer == "connects") != (case.is_harmless or not (case.warning or case.error))
+        if (answer == "connects") != case.java_connects
     }
 
 

@@ -40,6 +40,7 @@ NESTED = {
 TOML = {".toml": "32 MiB"}
 PROPERTIES = {".properties": "1 MiB"}
 PEM = {".pem": "16 MiB"}
+PASSWORD = {".txt": "16 MiB"}
 SCHEMAS = dict.fromkeys((".avsc", ".json", ".proto"), "1 MiB")
 SERVER = "--bootstrap-server {address}"
 
@@ -58,6 +59,11 @@ LINES = {
     "produce --key-schema": ("produce t 1 -k 1 --key-schema {file}", SCHEMAS),
     "--ca": ("topic ls -b {address} --ca {file}", PEM),
     "--registry-ca": ("schema ls --registry https://{address} --registry-ca {file}", PEM),
+    "--password-file": ("topic ls -b {address} --user a --password-file {file}", PASSWORD),
+    "--registry-password-file": (
+        "schema ls --registry http://{address} --registry-user a --registry-password-file {file}",
+        PASSWORD,
+    ),
     "--client-config": ("topic ls -b {address} --client-config {file}", PROPERTIES),
     "copy --from-config": ("copy t --from {address} --from-config {file} --to files", PROPERTIES),
     "copy --to-config": ("copy t --from files --to {address} --to-config {file}", PROPERTIES),
@@ -83,11 +89,11 @@ LINES = {
 without a command is shared by several."""
 
 NOT_PARSED_WHOLE = {
-    "--password-file", "--registry-password-file", "up --dir", "produce --file", "test-app --input",
+    "up --dir", "produce --file", "test-app --input",
     "test-app --lookup", "dump-segment FILE...", "sim --resume",
     "kafka-producer-perf-test --payload-file",
 }  # fmt: skip
-"""These have lines, records or segments, or only their first line is read."""
+"""These have lines, records or segments."""
 
 
 def exit_code_of_bad_file(option: str) -> int:

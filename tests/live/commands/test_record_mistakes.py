@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import gzip
 import json
 import shlex
@@ -13,7 +14,6 @@ from random import Random
 import pytest
 
 from kcluster.client import Admin, Producer
-from kcluster.text_formats.encodings import MARKS
 from tests.support.commands import kcluster, program
 from tests.support.live.clusters import LiveCluster
 
@@ -186,7 +186,8 @@ def test_a_topic_that_existed_gets_no_partitions(cluster: LiveCluster, topic: st
 
 def test_any_bytes_of_a_whole_file_come_back_unchanged(topic: str, tmp_path: Path) -> None:
     random = Random(1)
-    starts = [b"\n", b" ", gzip.compress(b"a", mtime=0), *(mark for mark, _ in MARKS)]
+    marks = [codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_LE]
+    starts = [b"\n", b" ", gzip.compress(b"a", mtime=0), *marks]
     ends = [b"", b"\n", b"\r\n", b"\r", b"\x1a"]
     contents = [b"", b"\n", b'{\r\n  "a": 1\r\n}\r\n', random.randbytes(600_000)]
     contents += [
@@ -211,7 +212,17 @@ def test_only_binary_input_is_told_of_the_option_for_one_record(topic: str) -> N
     assert "--whole" in warning
     assert not warnings(produce(topic, "-i", "lines", lines=message))
     assert not warnings(produce(topic, "-K", "\\x1f", lines="key\x1fvalue\n"))
-    assert not warnings(produce(topic, lines="\x1b[1mcafé\tau lait\r\n\x1a"))
+    assert not warnings(produce(topic, lines="\x1b[1mcafé\tau lait\r\n"))
+
+
+def test_lines_with_zero_bytes_need_the_option_that_the_error_names(topic: str) -> None:
+    lines = "first\na\0b\0\r\n"
+    refused = produce(topic, "-p", "0", lines=lines)
+    assert refused.returncode == 2
+    assert "line 2 " in refused.stderr
+    assert "--encoding binary" in refused.stderr
+    assert not warnings(produce(topic, "-p", "0", "--encoding", "binary", lines=lines))
+    assert consume(topic, "--from", "start", "-f", "%S ").stdout == "5 5 5 "
 
 
 @pytest.mark.parametrize("words", ["tea", "-K :", "-i jsonl", "--encoding latin-1"])

@@ -38,6 +38,12 @@ class Case:
     """Neither client connects, and our error contains this text."""
     is_harmless: bool = False
     """Java connects in spite of the warning."""
+    is_misread_by_java: bool = False
+    """Our client connects without a warning, and Java's does not know the encoding."""
+
+    @property
+    def java_connects(self) -> bool:
+        return self.is_harmless or not (self.warning or self.error or self.is_misread_by_java)
 
     def saved(self, file: Path) -> Path:
         file.write_bytes(self.content.encode() if isinstance(self.content, str) else self.content)
@@ -123,9 +129,9 @@ def _sign_in(address: str) -> dict[str, Case]:
         "an emoji": Case(settings_snippets.java(emoji)),
         "half of an emoji": Case(file("a😀", r'"a\ud83d"'), error="line 4"),
         "ISO 8859-1": Case(file("ü", '"ü"').encode("latin-1")),
-        "UTF-8": Case(file("ü", '"ü"'), "do not read UTF-8"),
-        "UTF-16": Case(good.encode("utf-16"), "UTF-16"),
-        "a byte order mark": Case(f"\ufeff{good}", "byte order mark"),
+        "UTF-8": Case(file("ü", '"ü"'), is_misread_by_java=True),
+        "UTF-16": Case(good.encode("utf-16"), is_misread_by_java=True),
+        "a byte order mark": Case(f"\ufeff{good}", is_misread_by_java=True),
         "a byte order mark before a comment": Case(f"\ufeff# für uns\n{good}"),
         "a path of Windows": Case(good + r"state.dir=C:\users\me", r"line 5: Java would refuse"),
         "an escaped path of Windows": Case(good + r"state.dir=C:\\users\\me"),
@@ -175,7 +181,7 @@ def _trust_stores(start: str, authority: Authority, files: _Files) -> dict[str, 
         "PEM with text around it": Case(stored(f"# Főtanúsítvány\n{other}€\n{ca}Ende ✓")),
         "PEM with ISO 8859-1 around it": Case(stored(f"# Zürich\n{ca}".encode("latin-1"))),
         "PEM with byte order marks": Case(stored(f"\ufeff{other}\ufeff{ca}")),
-        "PEM in UTF-16": Case(stored(ca.encode("utf-16")), "UTF-16"),
+        "PEM in UTF-16": Case(stored(ca.encode("utf-16")), is_misread_by_java=True),
         "PEM that is cut short": Case(stored(ca[:200]), error="no usable CA"),
         "PEM in a file and in a setting": Case(
             f"{inline(ca, ' ')}ssl.truststore.location={files.of(ca)}", "cannot both be set"

@@ -117,7 +117,7 @@ def test_the_page_for_teachers_has_a_valid_example_and_all_names(tmp_path: Path)
 def test_files_that_are_no_text_are_named(tmp_path: Path) -> None:
     path = tmp_path / "lesson.toml"
     path.write_bytes(b"\xff\xfe\x00")
-    with pytest.raises(UsageError, match="is not a lesson"):
+    with pytest.raises(UsageError, match=r"lesson\.toml: line 1 is not UTF-16 text"):
         read_lesson(path)
     with pytest.raises(UsageError, match="has 0 lessons"):
         read_lessons(tmp_path / "missing")

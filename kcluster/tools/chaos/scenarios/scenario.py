@@ -30,7 +30,6 @@ from kcluster.basics.partitions import NO_LEADER
 from kcluster.basics.quantities import parse_duration_ms
 from kcluster.errors import InvalidInput, NotFound, UsageError
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
-from kcluster.text_formats.encodings import decode_file, parse_toml_text
 
 SHIPPED: Final = Path(__file__).with_name("shipped")
 """The directory of the scenarios that belong to kcluster."""
@@ -131,13 +130,13 @@ def scenario_path(name: str) -> Path:
 def read_scenario_text(path: Path) -> str:
     """Return the content of a scenario's file. Raises UsageError if it is too large or is not
     text."""
-    return decode_file(user_files.read_file(path, user_files.SCENARIO), str(path))
+    return user_files.read_file_as_text(path, user_files.SCENARIO)
 
 
 def parse_scenario(path: Path) -> Scenario:
     """Read and validate a scenario's file. Raises UsageError if it has a mistake."""
     try:
-        content = parse_toml_text(read_scenario_text(path), str(path))
+        content = user_files.parse_toml(read_scenario_text(path), str(path))
         scenario = msgspec.convert(content, Scenario)
         _validate_scenario(scenario)
     except (msgspec.ValidationError, ValueError) as error:

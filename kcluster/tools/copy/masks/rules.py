@@ -13,9 +13,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
+from kcluster.basics.user_files import read_toml
 from kcluster.basics.wording import printable
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.text_formats.encodings import read_toml
 from kcluster.tools.copy.masks.pseudonyms import KINDS
 
 CONSTANT: Final = "constant:"
