@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from rich.cells import chop_cells
+from rich.console import Console
+from rich.text import Text
 
 from kcluster.basics.wording import pluralize
 from kcluster.client_core.results import Group
@@ -45,20 +46,16 @@ ROLES = {
 }
 """The word and the style for each role of a replica."""
 
+_CONSOLE = Console()
+"""`Text.wrap` requires a console. Nothing is printed to it."""
+
 
 def wrap_text(text: str, width: int) -> list[str]:
     """Clean the text, and wrap it into lines of at most `width` cells, at spaces where possible."""
     lines = []
     for paragraph in map(clean, text.splitlines()):
-        line = ""
-        for word in paragraph.split():
-            if line and width_of(line) + 1 + width_of(word) > width:
-                lines.append(line)
-                line = ""
-            parts = chop_cells(word, width) if width_of(word) > width else [word]
-            lines += parts[:-1]
-            line = f"{line} {parts[-1]}" if line else parts[-1]
-        lines.append(line)
+        words = Text(" ".join(paragraph.split()))
+        lines += [line.plain.strip() for line in words.wrap(_CONSOLE, width)]
     return lines
 
 
