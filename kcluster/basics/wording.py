@@ -47,12 +47,20 @@ def consecutive_ranges(numbers: Iterable[int]) -> list[tuple[int, int]]:
     return ranges
 
 
-def similar_names(name: str, names: Iterable[str]) -> list[str]:
-    """Return up to three of `names` that are similar to `name`, the most similar first."""
+def similar_spellings(name: str, names: Iterable[str], similarity_min: float = 0.6) -> list[str]:
+    """Return up to three of `names` of which `name` may be a misspelling, the most similar first.
+
+    `similarity_min` is a ratio of `difflib`. A caller that puts the result into a command for the
+    user to run asks for a higher one, because a wrong guess could delete data."""
     import difflib  # noqa: PLC0415 - only errors need it
 
+    return difflib.get_close_matches(name, list(names), 3, similarity_min)
+
+
+def similar_names(name: str, names: Iterable[str]) -> list[str]:
+    """Return up to three of `names` that are spelled like `name` or contain it, ignoring case."""
     by_lowercase = {other.lower(): other for other in names}
-    close = difflib.get_close_matches(name.lower(), by_lowercase, 3, 0.6)
+    close = similar_spellings(name.lower(), by_lowercase)
     close += [
         other for other in sorted(by_lowercase) if name.lower() in other and other not in close
     ]

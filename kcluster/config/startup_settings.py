@@ -6,12 +6,12 @@ their environment (`KAFKA_LOG_RETENTION_HOURS`), and so are the settings of `rem
 
 from __future__ import annotations
 
-import difflib
 from collections.abc import Mapping
 from typing import Final
 
 import msgspec
 
+from kcluster.basics.wording import similar_spellings
 from kcluster.config.brokers import BROKER_SETTINGS, SYNONYMS
 from kcluster.config.definition import Refusal, SpellOption, set_by, spell_for_up
 from kcluster.config.dynamic_updates import (
@@ -189,7 +189,8 @@ def _explain_unknown(name: str) -> str:
         synonym = TOPIC_SETTINGS[name].synonym
         hint = f"; {synonym} is its default for all topics" if synonym else ""
         return f"This is a setting of topics (kcluster topic create -X){hint}."
-    near = difflib.get_close_matches(name, BROKER_SETTINGS, 3, 0.8)
+    # Unrelated settings share words such as `log` and `bytes`, so the ratio has to be high.
+    near = similar_spellings(name, BROKER_SETTINGS, similarity_min=0.8)
     similar = f"; similar names: {', '.join(near)}" if near else ""
     return f"Unknown broker setting{similar}."
 

@@ -11,7 +11,6 @@ tombstone, which needs `"value": null`.
 from __future__ import annotations
 
 import base64
-import difflib
 import json
 import re
 from collections.abc import Callable, Sequence
@@ -20,6 +19,7 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from kcluster.basics.user_files import find_typographic_char
+from kcluster.basics.wording import similar_spellings
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.wire.records.batches import Header
 
@@ -205,7 +205,7 @@ def _explain_validation_error(problem: str, line: bytes) -> str:
     """An error message of msgspec, in words for users."""
     if match := _UNKNOWN.search(problem):
         name = match[1]
-        similar = difflib.get_close_matches(name.lower(), FIELDS, 1, 0.6)
+        similar = similar_spellings(name.lower(), FIELDS)
         near = OTHER_NAMES.get(name, similar[0] if similar else None)
         suggestion = f"did you mean {near}?" if near else f"known are {', '.join(FIELDS)}"
         return f"it has an unknown field {name}; {suggestion}"

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import difflib
 import re
 from collections.abc import Mapping
 from enum import IntEnum
 from typing import TypeVar
 
+from kcluster.basics.wording import similar_spellings
 from kcluster.errors import ErrorCode, InvalidInput
 from kcluster.wire.apis import APIS
 from kcluster.wire.bus.request_fault import EXAMPLE
@@ -45,7 +45,7 @@ def _find_code(noun: str, text: str, by_name: Mapping[str, int], example: str = 
     numbers = {str(number): number for number in codes.values()}
     number = codes.get(plain, numbers.get(text.strip()))
     if number is None:
-        similar = difflib.get_close_matches(plain, codes, 3, 0.6)
+        similar = similar_spellings(plain, codes)
         near = [name for name in by_name if _normalize_name(name) in similar]
         why = f"similar names: {', '.join(near)}" if near else f"no {noun} has a similar name"
         raise InvalidInput(f"{text!r} is no {noun} of Kafka's protocol", why, example)

@@ -176,7 +176,7 @@ INVALID: list[tuple[str, str, str, str]] = [  # file, command, and the error's f
     ("[up.option]\na = 1", "up", "unknown key up.option.a", "did you mean options"),
     ("[up]\noptions = 1", "up", "unknown key up.options", "options is a table, not a value"),
     ("[up.brokers]\na = 1", "up", "unknown key up.brokers.a", "brokers is not a table"),
-    ("[topic.creat]\nx = 1", "topic ls", "unknown key topic.creat.x", "did you mean create or"),
+    ("[topic.creat]\nx = 1", "topic ls", "unknown key topic.creat.x", "did you mean create?"),
     ("[topic]\nx = 1", "topic ls", "unknown key topic.x", "known keys: create"),
     ("[status]\nbrokers = 1", "status", "unknown key status.brokers", "known keys: cluster"),
     ("[up]\nbrokers = 'many'", "up", "up.brokers = many", "is not a number"),

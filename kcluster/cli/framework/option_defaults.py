@@ -33,6 +33,7 @@ from typing import Any, NoReturn
 
 from kcluster.basics import command_hints
 from kcluster.basics.command_hints import COMMANDS, PROJECT_TABLES, SYNONYMS
+from kcluster.basics.wording import similar_names
 from kcluster.cli.framework import parameters
 from kcluster.errors import InvalidInput
 from kcluster.text_formats.toml_keys import flatten_table, locate_key, value_as_option_text
@@ -216,10 +217,8 @@ def _to_option_value(param: Any, path: Keys, value: Any, file: Path) -> Any:
 
 def _raise_unknown_key(keys: Keys, index: int, file: Path, known_keys: list[str]) -> NoReturn:
     """Raise UsageError because `keys[index]` is unknown, or is not a table as it should be."""
-    import difflib
-
     own_name = SYNONYMS.get(" ".join(keys[: index + 1]), "").split()[-1:]
-    near = own_name or difflib.get_close_matches(keys[index], known_keys, 3, 0.5)
+    near = own_name or similar_names(keys[index], known_keys)
     why = (
         f"did you mean {' or '.join(near)}?"
         if near

@@ -9,12 +9,12 @@ its meaning. It runs the result of `exact_spelling`. `suggest` also uses the gue
 
 from __future__ import annotations
 
-import difflib
 import re
 from collections.abc import Callable
 from typing import Any, Final
 
 from kcluster.basics.command_hints import COMMANDS
+from kcluster.basics.wording import similar_spellings
 from kcluster.cli.framework import command_loader
 from kcluster.cli.framework.line_parts import (
     Part,
@@ -202,5 +202,5 @@ def guess_option(name: Words, flag: str, command: Any) -> str | None:
     harmless = [own for own in long if own not in (*DELETING_OPTIONS, f"{flag}-file")]
     # The dashes would make short names look alike, such as --tail and --tls.
     names = [own.removeprefix("--") for own in harmless]
-    similar = difflib.get_close_matches(flag.removeprefix("--"), names, 1, SIMILARITY_MIN)
+    similar = similar_spellings(flag.removeprefix("--"), names, SIMILARITY_MIN)
     return f"--{similar[0]}" if similar else None

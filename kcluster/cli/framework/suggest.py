@@ -15,7 +15,6 @@ was found by its spelling, if options have to be left out, or if nothing was nam
 
 from __future__ import annotations
 
-import difflib
 import itertools
 import re
 import shlex
@@ -24,6 +23,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from kcluster.basics.command_hints import COMMANDS, CONNECTION_OPTIONS, resolve_aliases, shell_quote
+from kcluster.basics.wording import similar_spellings
 from kcluster.cli.framework import command_loader, single_dash
 from kcluster.cli.framework.line_parts import (
     HELP_FLAGS,
@@ -275,7 +275,7 @@ def _closest_name(word: str, names: Collection[str]) -> str | None:
         return word
     first, _, _ = word.partition("-")
     near = [name for name in names if name.startswith(word) or name == first]
-    near = near or difflib.get_close_matches(word, names, 1, SIMILARITY_MIN)
+    near = near or similar_spellings(word, names, SIMILARITY_MIN)
     if near and len(word) > 2:
         return near[0]
     return None

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Literal, TypeAlias
 
 from kcluster.basics import quantities
 from kcluster.basics.command_hints import shell_quote
+from kcluster.basics.wording import similar_spellings
 from kcluster.cli.framework.options import Format
 from kcluster.cli.framework.printer import Table, display
 from kcluster.client.admin import Admin
@@ -109,8 +110,6 @@ def _guess_settings(
     The typed setting comes first if it is valid. A unit is never guessed, because a retention of 7
     ms in place of 7 days would delete all records.
     """
-    from difflib import get_close_matches
-
     key = re.sub("[-_]", ".", key.lower())
     key = next((name for name, spec in definitions.items() if spec.synonym == key), key)
     stem, _, unit = key.removeprefix("log.").rpartition(".")
@@ -120,12 +119,12 @@ def _guess_settings(
     ending = "." + key.rpartition(".")[2]
     dots = key.count(".")
     alike = [name for name in definitions if name.endswith(ending) and name.count(".") == dots]
-    names = [key] if key in definitions else get_close_matches(key, alike, 1, SIMILARITY_MIN)
+    names = [key] if key in definitions else similar_spellings(key, alike, SIMILARITY_MIN)[:1]
     has_unit = value[-1:].isalpha() and value[-1] != "M"  # M may mean months or megabytes
     if has_unit:
         names += [name for name in (f"{key}.ms", f"{key}.bytes") if name in definitions]
     for name in names:
-        texts = [value, *get_close_matches(value, definitions[name].choices, 1, SIMILARITY_MIN)]
+        texts = [value, *similar_spellings(value, definitions[name].choices, SIMILARITY_MIN)[:1]]
         with contextlib.suppress(UsageError, ValueError):
             if name.endswith(".ms") and has_unit:
                 texts.append(str(quantities.parse_duration_ms(value)))

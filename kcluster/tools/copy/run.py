@@ -10,7 +10,6 @@ interruption.
 from __future__ import annotations
 
 import contextlib
-import difflib
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
@@ -20,7 +19,7 @@ from typing import Final, Self
 
 from kcluster.basics import clock
 from kcluster.basics.partitions import TopicPartition
-from kcluster.basics.wording import join_truncated, pluralize, printable
+from kcluster.basics.wording import join_truncated, pluralize, printable, similar_names
 from kcluster.client.admin import connect_admin
 from kcluster.client_core.results import Topic
 from kcluster.errors import (
@@ -83,7 +82,7 @@ def named_topics(
     source_by_name = {topic.name: topic for topic in source_topics}
     for name in names:
         if name not in source_by_name:
-            near = ", ".join(difflib.get_close_matches(name, source_by_name))
+            near = ", ".join(similar_names(name, source_by_name))
             what = printable(f"{source.name} has no topic {name} that this user may read")
             raise NotFound(what, near and f"similar names: {near}", source.command_hint("topic ls"))
         if source_by_name[name].is_internal or name == "_schemas":
