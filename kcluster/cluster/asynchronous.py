@@ -361,8 +361,6 @@ class AsyncCluster:
     wait_for_no_lag = _wrap_cluster_method(Cluster.wait_for_no_lag)
     wait_for_records = _wrap_cluster_method(Cluster.wait_for_records)
 
-    _sessions_left_s = _wrap_cluster_method(Cluster._sessions_left_s)
-
 
 class AsyncFaults:
     """`cluster.fault` of an `AsyncCluster`. See `Faults`."""
@@ -397,10 +395,6 @@ class AsyncInjectedFault:
     def __repr__(self) -> str:
         return repr(self._fault)
 
-    @property
-    def _blocking_fault(self) -> InjectedFault:
-        return self._fault
-
     async def is_active(self) -> bool:
         """Return whether the fault has neither ended nor been healed."""
         return await self._runner.run(lambda: self._fault.is_active)
@@ -430,7 +424,7 @@ def _for_blocking_cluster(faults: Any) -> Any:
     """Return an argument of `AsyncCluster.heal` for `Cluster.heal`, which checks it."""
     if isinstance(faults, Iterable) and not isinstance(faults, str):
         return list(map(_for_blocking_cluster, faults))
-    return faults._blocking_fault if isinstance(faults, AsyncInjectedFault) else faults
+    return faults._fault if isinstance(faults, AsyncInjectedFault) else faults
 
 
 class AsyncTopic:

@@ -60,7 +60,6 @@ from kcluster.cluster.project.initial_content import InitialContent
 from kcluster.cluster.project.start_options import ClusterOrigin
 from kcluster.cluster.reassignments import REASSIGN_S, Reassignments
 from kcluster.cluster.spec import ClusterSpec, parse_topic_option
-from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.cluster.topic import Topic, get_or_create_topic
 from kcluster.cluster.user_warnings import warn_caller
 from kcluster.cluster.waiting import WAIT_S
@@ -899,7 +898,7 @@ class Cluster:
             c.AdvanceClock(by_ms, seconds_to_ms("timeout", timeout))
         )
         if done.unfinished:
-            raise self._timeout_error(
+            raise self._connection.timeout_error(
                 f"brokers {done.unfinished} are still running tasks that are due", timeout
             )
         return done.events
@@ -917,7 +916,7 @@ class Cluster:
             self._local.control, self._local.bus_client, names, seconds_to_ms("timeout", timeout)
         )
         if done.unfinished:
-            raise self._timeout_error(
+            raise self._connection.timeout_error(
                 f"brokers {done.unfinished} are still deleting or compacting records", timeout
             )
         return done.partitions
@@ -985,14 +984,6 @@ class Cluster:
     def _connection_arguments(self, settings: Mapping[str, Any]) -> dict[str, Any]:
         """Return the keyword arguments that connect a client with these `settings`."""
         return self._connection.client_arguments(self.bootstrap, settings)
-
-    def _sessions_left_s(self) -> dict[int, float]:
-        """Return the remaining session time of each broker that is down after a silent kill."""
-        return self._connection.sessions_left_s()
-
-    def _timeout_error(self, what: str, timeout: float) -> ClusterTimeout:
-        """Return the error for a wait that has timed out, with the problems of the cluster."""
-        return self._connection.timeout_error(what, timeout)
 
 
 def _choose_name(name: str | None, directory: str | Path | None) -> str:

@@ -200,7 +200,7 @@ class BrokerStatus(msgspec.Struct, frozen=True):
     unrecovered_bytes: int | None = None
     """The bytes that are left while the broker recovers its logs at a start."""
     session_left_ms: int = 0
-    """After a silent kill: the time left until the broker's session expires and the controller
+    """After a silent kill: the time left until the broker's session expires and the coordinator
     notices."""
     replicas_outside_isr: int = 0
     """The number of its replicas that are not in the ISR of their partition."""

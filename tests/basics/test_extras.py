@@ -61,7 +61,7 @@ def test_the_extras_are_those_of_the_package() -> None:
     own = {name: list(extra.modules) for name, extra in extras.EXTRAS.items()}
     assert own == {name: declared[name] for name in own}
     assert declared["all"] == [line for lines in own.values() for line in lines]
-    assert declared.keys() - own.keys() == {"all", "tls", "test", "browser", "docs", "fuzz"}
+    assert declared.keys() - own.keys() == {"all", "test", "browser", "docs", "fuzz"}
 
 
 def test_no_other_module_advises_an_installer() -> None:
