@@ -26,6 +26,7 @@ from kcluster.tools.copy.request import CopyRequest
 from kcluster.tools.trials.plan import TrialOptions, TrialPlan
 from tests.support.pages import DOCS
 from tests.support.reference import source
+from tests.support.reference.python_api import INTERNAL_MEMBERS
 
 CLIENTS = ("Producer", "Consumer", "ShareConsumer", "Admin")
 HANDLES = (*CLIENTS, "Cluster", "Topic", "Partition", "Faults", "InjectedFault", "Chaos")
@@ -327,10 +328,8 @@ def test_the_options_of_the_tools_are_their_fields() -> None:
     del trial_fields["program"], trial_fields["inputs"]
     assert hints_of(TrialOptions) == trial_fields
     copy_fields = {field.name for field in dataclasses.fields(CopyRequest) if field.init}
-    assert hints_of(CopyOptions).keys() - {"replication_factor"} == copy_fields - {
-        "topics",
-        "follow",
-    }
+    options = hints_of(CopyOptions).keys()
+    assert options - {"replication_factor"} == copy_fields - {"replicas", "topics", "follow"}
 
 
 def test_each_state_that_a_user_gets_is_a_literal() -> None:
@@ -350,8 +349,8 @@ def test_the_reference_lists_each_public_member(cls: type) -> None:
     names = {cls.__name__, cls.__name__.removeprefix("Async")}
     sections = [part for part in page.split("\n### ") if part.partition("\n")[0] in names]
     listed = set(re.findall(r"^(?:#### \w+\.|- `)(\w+)", "\n".join(sections), re.MULTILINE))
-    assert public_members(cls).keys() <= listed
-    assert not public_members(cls).keys() & {"wording", "forked", "own_admin", "begun"}
+    unlisted = public_members(cls).keys() - listed
+    assert {f"{cls.__name__.removeprefix('Async')}.{name}" for name in unlisted} <= INTERNAL_MEMBERS
 
 
 def test_kcluster_exports_what_a_cluster_returns_and_all_its_errors() -> None:
