@@ -1,9 +1,12 @@
 """Adapts the commands in hints, errors and the TUI, so that the user can copy and run them.
 
-Texts name a command simply as `kcluster status`. Before a text is printed, `make_hints_runnable`
-replaces the command by the command line that works here, such as
-`.venv/bin/kcluster status -c orders`: with the path when `kcluster` is not on the PATH, and with
-the cluster that the current command line names.
+Our code names a command simply as `kcluster status`. `runnable` turns it into the command line that
+works here, such as `.venv/bin/kcluster status -c orders`: with the path when `kcluster` is not on
+the PATH, and with the cluster that the current command line names.
+
+Finished messages are never searched for commands, because they also have names and values of users.
+The `hint` of an error is passed to `runnable` when it is printed. Any other text calls `runnable`
+for its command where the sentence is built. `tests/test_suggested_commands.py` checks that.
 """
 
 from __future__ import annotations
@@ -140,7 +143,9 @@ CHOSEN_CLUSTER_VARIABLE = "KCLUSTER_CHOSEN_CLUSTER"
 """This variable repeats KCLUSTER_CLUSTER if kcluster has set KCLUSTER_CLUSTER itself, as
 `kcluster run` does. Commands then do not report that the variable overrides the project's file."""
 
-_COMMAND = re.compile(r"(?<![\w./-])kcluster (?=[a-z])")
+_QUOTED = "'[^']*'|\"[^\"]*\""
+_COMMAND = re.compile(rf"kcluster ([a-z-]+)((?:{_QUOTED}|(?!, |; | && ).)*)(, or |; | && |)")
+"""A command's name, its arguments, and the separator after which another command can follow."""
 
 CONNECTION_OPTIONS = ("--tls", "--ca", "--user", "--password-file", "--client-config")
 """The options that say how to connect to a cluster. Commands with -b have them."""
@@ -293,10 +298,8 @@ def _find_option(arguments: Sequence[str], short: str, long: str) -> tuple[str, 
 def shell_quote(word: str) -> str:
     """Quote a word as a shell argument, in one line of printable characters.
 
-    The form $'...' of POSIX.1-2024, bash and zsh has escapes for all bytes. It is also used where
-    `make_hints_runnable` would mistake a part of the word for an option or a command.
-    """
-    if word.isprintable() and " -" not in word and "kcluster " not in word:
+    The form $'...' of POSIX.1-2024, bash and zsh has escapes for all bytes."""
+    if word.isprintable():
         return shlex.quote(word)
     parts = []
     for char in word:
@@ -317,36 +320,39 @@ def command_with_name(command: str, name: str, options: str = "") -> str:
     return f"kcluster {command} {shell_quote(name)}{options}"
 
 
-def make_hints_runnable(text: str) -> str:
-    """Rewrite each `kcluster ...` command in the text, so that the user can copy and run it."""
-    first, *parts = _COMMAND.split(text)
-    return first + "".join(map(_make_command_runnable, parts))
+def runnable(hint: str) -> str:
+    """Adapt the command with which `hint` begins, so that the user can copy and run it.
+
+    Further commands are adapted if they follow directly after `&&`, `;` or `, or`. All other text
+    stays as it is. The caller has to quote names and values for a shell, as `shell_quote` does."""
+    command = _COMMAND.match(hint)
+    if command is None:
+        return hint
+    name, arguments, separator = command.groups()
+    if name in COMMANDS:
+        arguments = _add_cluster_options(name, arguments)
+    elif not name.startswith("kafka-"):  # Kafka's scripts have their own options for the cluster.
+        return hint
+    return f"{program_name()} {name}{arguments}{separator}{runnable(hint[command.end() :])}"
 
 
-def _make_command_runnable(rest: str) -> str:
-    """Return "kcluster " followed by `rest`, rewritten if `rest` begins with a command name."""
-    word = re.match(r"[a-z-]+", rest)
-    assert word is not None
-    if word[0].startswith("kafka-"):  # Kafka's scripts have their own options for the cluster.
-        return f"{program_name()} {rest}"
-    if word[0] not in COMMANDS:
-        return f"kcluster {rest}"
-    return f"{program_name()} {_add_cluster_options(word[0], rest)}"
+def with_runnable_commands(constant: str) -> str:
+    """Adapt all commands in a text from one of our tables or help texts, which are built before the
+    command line is known. Never pass a text into which a name or a value has been inserted."""
+    return "".join(map(runnable, re.split(r"(?<![\w./-])(?=kcluster )|(?=`)", constant)))
 
 
-def _add_cluster_options(name: str, command: str) -> str:
-    """Insert the current command line's cluster and connection options into `command`, which begins
-    with the command name `name`."""
-    end = len(name)
-    # Quoted text, a name after `--` and the prose after the command may look like options.
-    options = re.split(r" -- |[,;] |[`\n]", re.sub(r"(?<= )'[^']*'", "", command))[0]
-    if COMMANDS[name].is_group:
-        subcommand = re.match(r" [a-z-]+", command[end:])
-        end += subcommand.end() if subcommand is not None else 0
+def _add_cluster_options(name: str, arguments: str) -> str:
+    """Insert the current command line's cluster and connection options into the arguments of the
+    command `name`."""
+    # Quoted text and a name after `--` may look like options.
+    options = re.sub(_QUOTED, "", arguments).partition(" -- ")[0]
+    subcommand = re.match(r" [a-z-]+", arguments) if COMMANDS[name].is_group else None
+    end = 0 if subcommand is None else subcommand.end()
     added = (*_cluster_option_for(name, options), *_connection_options_for(name, options))
     if "--registry" in COMMANDS[name].options and not re.search(" --(registry|help)", options):
         added += _registry
-    return f"{command[:end]} {shlex.join(added)}{command[end:]}" if added else command
+    return f"{arguments[:end]} {shlex.join(added)}{arguments[end:]}" if added else arguments
 
 
 def _cluster_option_for(name: str, command: str) -> tuple[str, ...]:

@@ -260,6 +260,7 @@ def _explain_click_error(problem: Any, arguments: list[str], root: Any) -> Usage
 
     The error suggests a corrected command line when one can be found.
     """
+    from kcluster.basics.command_hints import runnable
     from kcluster.cli.framework import spellings, suggest
     from kcluster.errors import UsageError
 
@@ -286,8 +287,8 @@ def _explain_click_error(problem: Any, arguments: list[str], root: Any) -> Usage
             return error
     if context is None:
         return UsageError(message, "", "kcluster --help")
-    usage = ["usage:", context.command_path, *context.command.collect_usage_pieces(context)]
-    return UsageError(message, " ".join(usage), f"{context.command_path} --help")
+    usage = " ".join([context.command_path, *context.command.collect_usage_pieces(context)])
+    return UsageError(message, f"usage: {runnable(usage)}", f"{context.command_path} --help")
 
 
 def _config_defaults(root: Any, arguments: list[str], flags: set[str]) -> dict[str, Any] | None:

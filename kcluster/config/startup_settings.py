@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.command_hints import runnable, with_runnable_commands
 from kcluster.basics.wording import similar_spellings
 from kcluster.config.brokers import BROKER_SETTINGS, SYNONYMS
 from kcluster.config.definition import Refusal, SpellOption, set_by, spell_for_up
@@ -93,7 +94,7 @@ class StartupSettings(msgspec.Struct, frozen=True):
         """Return the warnings about the settings without effect, one line for each reason."""
         names: dict[str, list[str]] = {}
         for name, reason in self.no_effect.items():
-            names.setdefault(reason, []).append(name)
+            names.setdefault(with_runnable_commands(reason), []).append(name)
         return [
             f"configs without effect: {', '.join(group)}. {why}" for why, group in names.items()
         ]
@@ -141,7 +142,7 @@ def _add_setting(settings: StartupSettings, name: str, value: str, spell: SpellO
     """Add a setting to `settings`. Returns why it is refused, or "" if it is accepted. Raises
     ApiError for a value that is not allowed."""
     if name in _REMOVED:
-        return _REMOVED[name].text(spell)
+        return with_runnable_commands(_REMOVED[name].text(spell))
     definition = BROKER_SETTINGS.get(name)
     if definition is None:
         return _add_undefined_setting(settings, name, spell)
@@ -155,7 +156,7 @@ def _add_setting(settings: StartupSettings, name: str, value: str, spell: SpellO
         return ""
     is_default = parsed == (definition.default or "") and name not in _SET_ELSEWHERE
     if definition.refused and name not in BROKER_ID and not is_default:
-        return definition.refused.text(spell)
+        return with_runnable_commands(definition.refused.text(spell))
     reject_zero_retention(name, parsed)
     if why := principal_setting_error(name, parsed):
         return why
@@ -173,7 +174,7 @@ def _add_undefined_setting(settings: StartupSettings, name: str, spell: SpellOpt
     if definition is None:
         no_effect = why_without_effect(name)
     elif definition.refused:
-        return definition.refused.text(spell)
+        return with_runnable_commands(definition.refused.text(spell))
     elif definition.name.startswith(_OF_SECURITY) and not definition.no_effect:
         return f"{FOR_ALL_LISTENERS} Set it as {definition.name}."
     else:
@@ -188,7 +189,7 @@ def _explain_unknown(name: str) -> str:
     if name in TOPIC_SETTINGS:
         synonym = TOPIC_SETTINGS[name].synonym
         hint = f"; {synonym} is its default for all topics" if synonym else ""
-        return f"This is a setting of topics (kcluster topic create -X){hint}."
+        return f"This is a setting of topics ({runnable('kcluster topic create -X')}){hint}."
     # Unrelated settings share words such as `log` and `bytes`, so the ratio has to be high.
     near = similar_spellings(name, BROKER_SETTINGS, similarity_min=0.8)
     similar = f"; similar names: {', '.join(near)}" if near else ""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcluster.basics.command_hints import command_with_name
+from kcluster.basics.command_hints import command_with_name, runnable
 from kcluster.basics.wording import pluralize
 from kcluster.observe.held_back import HeldBack
 from kcluster.observe.snapshot import ClusterSnapshot
@@ -24,7 +24,7 @@ def held_back_texts(snapshot: ClusterSnapshot) -> list[str]:
     for held_back, names in partitions_by_transaction(snapshot):
         where = names[0] if len(names) == 1 else pluralize(len(names), "partition")
         text = held_back_text(held_back, where, snapshot.at_ms)
-        texts.append(f"{text}: {describe_command_hint(held_back, names[0])}")
+        texts.append(f"{text}: {runnable(describe_command_hint(held_back, names[0]))}")
     return texts
 
 

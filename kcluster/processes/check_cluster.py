@@ -143,7 +143,7 @@ def _check_stopped_cluster(
             elif problem := broker_port_problem(stored, broker.port):
                 taken_ports.append(f"broker {broker.id}: {problem}")
     if taken_ports:
-        hint = f"stop that program, or kcluster up -c {name} --any-port"
+        hint = f"kcluster up -c {name} --any-port, or stop that program"
         yield DoctorFinding("ports", WRONG, "; ".join(taken_ports), hint)
     else:
         ports = ", ".join(str(broker.port) for broker in stored.brokers)

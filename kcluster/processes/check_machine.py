@@ -207,7 +207,7 @@ def check_disk(data_dir: Path) -> Iterator[DoctorFinding]:
         yield DoctorFinding("disk", WRONG, f"{existing}: {error.strerror}", other_directory)
         return
     text = f"{_format_size(usage.free)} free of {_format_size(usage.total)} at {existing}"
-    hint = f"delete what is not needed: kcluster ls, kcluster purge; or {other_directory}"
+    hint = f"kcluster ls; kcluster purge for each cluster that is not needed, or {other_directory}"
     if usage.free < DISK_MIN:
         yield DoctorFinding("disk", WRONG, f"{text}: nearly full", hint)
     elif usage.free < DISK_LOW:

@@ -22,7 +22,7 @@ import pytest
 
 from kcluster.basics.command_hints import (
     PROJECT_FILE,
-    make_hints_runnable,
+    runnable,
     unused_project_file_note,
 )
 from kcluster.client.notes import log_note
@@ -252,9 +252,10 @@ def _connect_to_env_cluster(run: InheritedRun, defaults: Arguments, *, is_reset:
         _, cluster_file = recorded_cluster(cluster.name)
         size = len(cluster_file.brokers)
         if defaults["brokers"] not in (None, size):
+            command = runnable(f"kcluster run --brokers {defaults['brokers']} -- COMMAND")
             log_note(
                 f"kcluster_brokers is {defaults['brokers']}, but the cluster of `kcluster run` has"
-                f" {size}; try: kcluster run --brokers {defaults['brokers']} -- COMMAND"
+                f" {size}; try: {command}"
             )
         with use_option_spelling("run"):
             wanted = parse_kafka_release(defaults.get("like_kafka"))
@@ -364,6 +365,6 @@ def _merge_arguments(*argument_sets: Arguments) -> Arguments:
 
 def _fail_test(what: str, error: UsageError) -> NoReturn:
     """Fail the test with the message of this error, without a traceback."""
-    hint = f"try: {make_hints_runnable(error.hint)}" if error.hint else ""
+    hint = f"try: {runnable(error.hint)}" if error.hint else ""
     text = "\n".join(filter(None, (f"{what}: {error}", error.why, hint)))
     raise pytest.fail.Exception(text, pytrace=False) from None

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote, unquote
 
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.entry_names import Entry
 from kcluster.client_core.credentials import WITH_PASSWORD
 from kcluster.errors import NotFound, UsageError
@@ -259,10 +260,11 @@ def _require_password(security_dir: Path, user: str, cluster: str) -> str:
         if similar_users := [name for name in names if name.casefold() == user.casefold()]:
             why = f"the password of {similar_users[0]} is known, and names are case-sensitive"
             raise NotFound(what, why, f"--user {shlex.quote(similar_users[0])}")
+        command = runnable("kcluster user password")
         raise UnknownPassword(
             what,
             "the cluster's directory has only passwords that kcluster generated or was given."
-            " If another program created the user, `kcluster user password` sets a new one",
+            f" If another program created the user, `{command}` sets a new one",
             f"kcluster user add {shlex.quote(user)} -c {cluster}",
         )
     return password

@@ -20,6 +20,7 @@ from typing import Final
 import msgspec
 
 from kcluster.basics.addresses import format_address
+from kcluster.basics.command_hints import shell_quote
 from kcluster.errors import InvalidInput
 
 WILDCARDS: Final = ("0.0.0.0", "::")
@@ -85,13 +86,14 @@ def parse_advertised_host(text: str) -> str:
         first, *others = (word.strip() for word in name.split(","))
         ports = range(29092, 65536, 10000)
         listeners = " ".join(
-            f"--listen 0.0.0.0:{port}={other}" for port, other in zip(ports, others, strict=False)
+            f"--listen 0.0.0.0:{port}={shell_quote(other)}"
+            for port, other in zip(ports, others, strict=False)
         )
         raise InvalidInput(
             f"{advertise} {text} names {1 + len(others)} hosts",
             "a listener advertises one host, so each further one needs its own listener. Without "
             f"{advertise}, each client receives the address to which it has connected",
-            f"kcluster up --advertise {first} {listeners}",
+            f"kcluster up --advertise {shell_quote(first)} {listeners}",
         )
     if name in WILDCARDS:
         raise InvalidInput(
@@ -103,8 +105,8 @@ def parse_advertised_host(text: str) -> str:
         raise InvalidInput(
             f"{advertise} {text} is not a host",
             "it takes a name or an address without a port, because each broker has its own port",
-            f"{start_hint(advertise='myhost')}; for other ports kcluster up --listen "
-            "0.0.0.0:29092=myhost:9092",
+            f"{start_hint(advertise='myhost')}, or kcluster up --listen "
+            "0.0.0.0:29092=myhost:9092, for other ports",
         )
     return name
 

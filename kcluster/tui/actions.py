@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import assert_never
 
-from kcluster.basics.command_hints import make_hints_runnable
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import join_with_and
 from kcluster.cluster.faults import Faults
@@ -98,7 +98,7 @@ def _supervisor_action(
 
 def _command_line(view: View, words: str) -> str:
     suffix = "" if view.name == DEFAULT_CLUSTER else f" -c {view.name}"
-    return make_hints_runnable(f"kcluster {words}{suffix}")
+    return runnable(f"kcluster {words}{suffix}")
 
 
 def _process_name(id: int) -> str:

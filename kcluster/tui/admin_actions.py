@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable, Sequence
 
-from kcluster.basics.command_hints import make_hints_runnable
+from kcluster.basics.command_hints import runnable
 from kcluster.client.admin import Admin
 from kcluster.tui.actions import DEFAULT_CLUSTER, TIMEOUT_MS, ClusterAction
 from kcluster.tui.page import PageHost
@@ -16,13 +16,10 @@ from kcluster.tui.widgets.dialog import confirm_menu
 def command_line(view: View, command: str, arguments: Sequence[str], *, after: str = "") -> str:
     """Return the `kcluster` command line that is equivalent to an action. `command` is the name of
     the command, and `after` is appended to its arguments without quoting."""
-    # For an external cluster, `make_hints_runnable` repeats the options with which the TUI was
-    # started.
+    # For an external cluster, `runnable` repeats the options with which the TUI was started.
     needs_cluster_option = not view.is_external and view.name != DEFAULT_CLUSTER
     suffix = f" -c {view.name}" if needs_cluster_option else ""
-    # Only the command itself is adapted: what users have typed may contain "kcluster", too.
-    words = make_hints_runnable(f"kcluster {command}{suffix}").removesuffix(suffix)
-    return f"{words} {shlex.join(arguments)}{suffix}{after}"
+    return runnable(f"kcluster {command} {shlex.join(arguments)}{suffix}") + after
 
 
 def admin_action(

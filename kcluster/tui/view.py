@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Protocol
 import msgspec
 
 from kcluster.basics.addresses import format_address
-from kcluster.basics.command_hints import make_hints_runnable
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.process_ids import COORDINATOR, MONITORING_CLIENT_ID, bus_address_of_id
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.observe.diagnosis.availability import find_effects, partition_names
@@ -361,9 +361,7 @@ class View:
         self.snapshot = snapshot
         self.diagnosis = diagnose(snapshot)
         self.effects = _summarize_effects(snapshot) if self.diagnosis else ()
-        self.warnings = [
-            (text, make_hints_runnable(command)) for text, command in describe_warnings(snapshot)
-        ]
+        self.warnings = [(text, runnable(command)) for text, command in describe_warnings(snapshot)]
         self.steps = way_back(self.diagnosis)
         if not self.past or snapshot.at_ms - self.past[-1].at_ms >= PAST_STEP_MS:
             self.past.append(snapshot)

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from kcluster.basics.command_hints import make_hints_runnable
+from kcluster.basics.command_hints import runnable
 from kcluster.errors import KclusterError, UsageError
 from kcluster.observe.watch import ClusterUpdate, watch
 from kcluster.processes.datadir.journal import events_for_overview
@@ -103,6 +103,6 @@ class WatchFeed(threading.Thread):
 
 def error_text(problem: KclusterError | OSError) -> str:
     if isinstance(problem, ControlTimeout | UsageError):
-        hint = f"; try: {problem.hint}" if problem.hint else ""
-        return make_hints_runnable(problem.what + hint)
+        hint = f"; try: {runnable(problem.hint)}" if problem.hint else ""
+        return problem.what + hint
     return str(problem)

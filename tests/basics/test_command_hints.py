@@ -49,7 +49,7 @@ def test_without_an_active_environment_the_path_is_needed(venv: Path) -> None:
 
 def test_a_script_of_kafka_gets_the_path_but_not_our_options(venv: Path) -> None:
     command_hints.remember_command_line(["topics", "-c", "other"])
-    hint = command_hints.make_hints_runnable("kcluster kafka-topics --list")
+    hint = command_hints.runnable("kcluster kafka-topics --list")
     assert hint == ".venv/bin/kcluster kafka-topics --list"
 
 
@@ -121,18 +121,26 @@ def test_from_another_directory_the_path_is_absolute_and_quoted(
         ("topic ls -b h:1", "kcluster topic ls", "kcluster topic ls -b h:1"),
         ("topic ls -b h:1", "kcluster status", "kcluster status -b h:1"),
         ("topic ls -b h:1", "kcluster events", "kcluster events"),
-        ("load -b h:1", 'eval "$(kcluster env)"', 'eval "$(kcluster env)"'),
         ("ls -c a", "/x/kcluster up; kcluster 4.2", "/x/kcluster up; kcluster 4.2"),
-        (
-            "up -c a",
-            "kcluster has no TLS; kcluster down",
-            "kcluster has no TLS; kcluster down -c a",
-        ),
+        ("up -c a", "kcluster down && kcluster up", "kcluster down -c a && kcluster up -c a"),
+        ("up -c a", "kcluster down; kcluster up -c b", "kcluster down -c a; kcluster up -c b"),
+        ("up -c a", "kcluster has no TLS; kcluster down", "kcluster has no TLS; kcluster down"),
+        ("up -c a", "no group kcluster down", "no group kcluster down"),
+        ("up -c a", "kcluster why kcluster down", "kcluster why -c a kcluster down"),
+        ("up -c a", "kcluster why 'x; kcluster up'", "kcluster why -c a 'x; kcluster up'"),
     ],
 )
 def test_hints_name_the_cluster_of_the_command_line(line: str, text: str, printed: str) -> None:
     command_hints.remember_command_line(line.split())
-    assert command_hints.make_hints_runnable(text) == printed
+    assert command_hints.runnable(text) == printed
+
+
+def test_each_command_in_a_constant_text_is_adapted() -> None:
+    command_hints.remember_command_line(["up", "-c", "a"])
+    text = "kcluster has `kcluster top` for -c; seq 3 | kcluster produce t; /x/kcluster up"
+    assert command_hints.with_runnable_commands(text) == (
+        "kcluster has `kcluster top -c a` for -c; seq 3 | kcluster produce -c a t; /x/kcluster up"
+    )
 
 
 def test_hints_repeat_how_this_command_connects(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -141,33 +149,43 @@ def test_hints_repeat_how_this_command_connects(monkeypatch: pytest.MonkeyPatch)
         ["topic", "describe", "a", "-b", "h:1", "--tls", "--user", "al ice", "--ca=x"]
     )
     options = "--tls --user 'al ice' --ca=x"
-    assert command_hints.make_hints_runnable("try: kcluster topic ls, which") == (
-        f"try: kcluster topic ls -b h:1 {options}, which"
+    assert command_hints.runnable("kcluster topic ls, which") == (
+        f"kcluster topic ls -b h:1 {options}, which"
     )
     assert (
-        command_hints.make_hints_runnable("kcluster consume a -b h:1")
+        command_hints.runnable("kcluster consume a -b h:1")
         == f"kcluster consume {options} a -b h:1"
     )
-    assert command_hints.make_hints_runnable("kcluster events") == "kcluster events"
+    assert command_hints.runnable("kcluster events") == "kcluster events"
     command_hints.remember_command_line(["produce", "a", "-c", "x", "--user", "alice"])
-    assert command_hints.make_hints_runnable("kcluster acl ls") == "kcluster acl ls -c x"
+    assert command_hints.runnable("kcluster acl ls") == "kcluster acl ls -c x"
     command_hints.remember_command_line(["topic", "ls", "--client-config", "f"])
-    assert (
-        command_hints.make_hints_runnable("kcluster acl ls") == "kcluster acl ls --client-config f"
-    )
+    assert command_hints.runnable("kcluster acl ls") == "kcluster acl ls --client-config f"
     command_hints.remember_command_line(["up", "--tls"])
-    assert command_hints.make_hints_runnable("kcluster topic ls") == "kcluster topic ls"
+    assert command_hints.runnable("kcluster topic ls") == "kcluster topic ls"
 
 
 @pytest.mark.parametrize(
-    "name", ["a", "a b", "it's", "a\x1b[0m\\n\n\u202e1", "--help", "-c", "a -c b", "a kcluster ls"]
+    "name",
+    [
+        "a",
+        "a b",
+        "it's",
+        "a\x1b[0m\\n\n\u202e1",
+        "--help",
+        "-c",
+        "a -c b",
+        "it's -c b",
+        "a && kcluster ls",
+        "\n; kcluster ls",
+    ],
 )
 def test_a_shell_passes_on_the_name_and_the_cluster_of_a_hint(
     name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(command_hints, "program_name", lambda: r"printf '%s\0'")
     monkeypatch.setattr(command_hints, "_target", ("-c", "other"))
-    line = command_hints.make_hints_runnable(command_hints.command_with_name("group members", name))
+    line = command_hints.runnable(command_hints.command_with_name("group members", name))
     assert line.isprintable()
     words = subprocess.check_output(["bash", "-c", line]).decode().split("\0")[:-1]
     separator = ["--"] if name.startswith("-") else []

@@ -9,6 +9,7 @@ from typing import Annotated, Any
 
 import typer
 
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.subnets import parse_subnet
 from kcluster.basics.wording import printable
@@ -238,7 +239,7 @@ def ls(
             acls.update(_describe_acls(admin, matching, cluster_hint_options(cluster, bootstrap)))
     rows = [_acl_fields(acl) for acl in sorted(acls) if not users or acl.principal in users]
     columns = ["RESOURCE", "NAME", "PATTERN", "PRINCIPAL", "HOST", "PERMISSION", "OPERATION"]
-    table = Table(columns, rows, if_empty=f"no ACLs; create one with {acl_rules.ADD}")
+    table = Table(columns, rows, if_empty=f"no ACLs; create one with {runnable(acl_rules.ADD)}")
     display(output_format, table, acls=rows)
 
 
@@ -298,7 +299,7 @@ def rm(
     for acl in removed:
         output.success(f"removed: {_format_acl(acl)}")
     if not removed:
-        output.note(f"no ACL matches; see {hint}")
+        output.note(f"no ACL matches; see {runnable(hint)}")
 
 
 @app.command()

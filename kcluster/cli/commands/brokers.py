@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from kcluster.basics.addresses import format_address
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import state_phrase
 from kcluster.cli.framework import output
@@ -247,4 +248,5 @@ def add_broker(
         info = next(i for i in control.describe().processes if i.state.id == result.ids[0])
         address = format_address(info.host, info.port)
         output.success(f"{process_names(result.ids)}: running on {address}")
-        output.note("it has no replicas yet; to move some to it: kcluster reassign --balance")
+        command = runnable("kcluster reassign --balance")
+        output.note(f"it has no replicas yet; to move some to it: {command}")

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
+from kcluster.basics.command_hints import runnable
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.framework.parameters import argument
@@ -81,7 +82,7 @@ def _replace_broker_certificate(kind: CertificateKind, cluster: str) -> None:
     replace_certificate(directory, cluster_file, kind)
     output.success(f"new connections get {certificates.KINDS[kind]}")
     if kind != "good":
-        output.note("to end that: kcluster cert good")
+        output.note(f"to end that: {runnable('kcluster cert good')}")
 
 
 @app.command()

@@ -7,6 +7,7 @@ import sys
 import typer
 
 from kcluster.basics.clock import format_time_of_day
+from kcluster.basics.command_hints import runnable
 from kcluster.cli.commands.run import require_executable
 from kcluster.cli.framework import option_defaults, output
 from kcluster.cli.framework.options import Acks, AcksOption, Format, OutputFormat, parse_duration_ms
@@ -163,7 +164,8 @@ def _cluster_to_break(context: typer.Context, cluster: str | None) -> str | None
     is_everyday = source != "DEFAULT_MAP" and not recorded_cluster(cluster)[1].is_ephemeral
     question = "Its records can be lost. Continue?"
     if is_everyday and sys.stdin.isatty() and not output.ask_yes_no(question):
-        hint = "env -u KCLUSTER_CLUSTER kcluster chaos run SCENARIO, for a cluster of its own"
+        command = runnable("kcluster chaos run SCENARIO")
+        hint = f"env -u KCLUSTER_CLUSTER {command}, for a cluster of its own"
         raise UsageError(f"cluster {cluster} was left alone", "", hint)
     return cluster
 

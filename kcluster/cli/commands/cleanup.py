@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import typer
 
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.wording import broker_names
 from kcluster.cli.framework import admin_access
 from kcluster.cli.framework.options import (
@@ -23,8 +24,6 @@ from kcluster.errors import InvalidInput, TimedOut
 
 app = typer.Typer()
 """The command of this app belongs to the group `kcluster topic`."""
-
-NO_TOPICS = "no topics; create one with kcluster topic create NAME"
 
 
 @app.command()
@@ -79,7 +78,8 @@ def cleanup(
         for result in cleanup_result.partitions
     ]
     rows = [[str(result.tp), result.text] for result in cleanup_result.partitions]
-    table = Table(["PARTITION", "RESULT"], rows, is_whole=True, if_empty=NO_TOPICS)
+    no_topics = f"no topics; create one with {runnable('kcluster topic create NAME')}"
+    table = Table(["PARTITION", "RESULT"], rows, is_whole=True, if_empty=no_topics)
     display(output_format, table, partitions=partitions, unfinished=cleanup_result.unfinished)
     if cleanup_result.unfinished:
         what = f"not everything that is due was deleted and compacted in {timeout}"

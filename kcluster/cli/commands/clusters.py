@@ -8,7 +8,7 @@ from pathlib import Path
 import typer
 
 from kcluster.basics import clock
-from kcluster.basics.command_hints import nearest_project_file
+from kcluster.basics.command_hints import nearest_project_file, runnable
 from kcluster.basics.entry_names import Entry
 from kcluster.basics.process_ids import SUPERVISOR, process_name
 from kcluster.cli.framework import output, project_guard
@@ -215,7 +215,7 @@ def forget(
     remove_link(cluster)
     output.success(f"cluster {cluster} is no longer listed")
     command = f"kcluster up -c {cluster} --dir {shlex.quote(str(directory))}"
-    output.note(f"to use its data again: {command}")
+    output.note(f"to use its data again: {runnable(command)}")
 
 
 @app.command()
@@ -262,7 +262,7 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
                 cells.append([name, state, None, address, None])
         except UsageError as damaged:
             problems.append(damaged)
-    no_clusters = "no clusters; start one with kcluster up"
+    no_clusters = f"no clusters; start one with {runnable('kcluster up')}"
     project_file = nearest_project_file()
     if project_file is not None and project_file.parent != Path.cwd():
         no_clusters = f"no clusters; start the cluster of this project in {project_file.parent}"
@@ -272,4 +272,5 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
         output.print_error(problem)
     if missing:
         names = ", ".join(missing)
-        output.note(f"the data of {names} is not there; if it is lost: kcluster forget --missing")
+        command = runnable("kcluster forget --missing")
+        output.note(f"the data of {names} is not there; if it is lost: {command}")

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 import typer
 
-from kcluster.basics.command_hints import PROJECT_TABLES, without_password
+from kcluster.basics.command_hints import PROJECT_TABLES, runnable, without_password
 from kcluster.basics.limits import DEFAULT_BROKERS
 from kcluster.cli.framework import (
     command_loader,
@@ -85,7 +85,9 @@ def show(output_format: OutputFormat = Format.TABLE) -> None:
     values = sorted(map(_without_password, _configured_values()))
     rows = [{"key": key, "value": value, "from": source} for key, value, source in values]
     cells = [[key, _format_value(value), source] for key, value, source in values]
-    no_values = "no values are set; kcluster config path shows which files can set them"
+    no_values = (
+        f"no values are set; {runnable('kcluster config path')} shows which files can set them"
+    )
     table = Table(["KEY", "VALUE", "FROM"], cells, is_whole=True, if_empty=no_values)
     display(output_format, table if values or not has_project else None, values=rows)
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import typer
 
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.wording import printable
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import Format, OutputFormat
@@ -96,7 +97,7 @@ def _check_file(path: Path, kind: str) -> None:
     from kcluster.observe.files.dump import NAMES
 
     if not path.exists():
-        why = "kcluster segments -o wide lists all files"
+        why = f"{runnable(LISTING)} lists all files"
         raise InvalidInput(f"there is no file {path}", why, LISTING)
     if path.is_dir():
         hint = f"kcluster dump-segment {shlex.quote(str(path))}/*.log"

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import typer
 
-from kcluster.basics.command_hints import command_with_name
+from kcluster.basics.command_hints import command_with_name, runnable
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -153,7 +153,8 @@ def _print_exports(variables: Mapping[str, str], cluster: str, *, is_fish: bool)
 
 def _explain_eval(command: str, *, is_fish: bool) -> None:
     if sys.stdout.isatty():
-        eval_command = f"{command} --shell fish | source" if is_fish else f'eval "$({command})"'
+        line = runnable(command)
+        eval_command = f"{line} --shell fish | source" if is_fish else f'eval "$({line})"'
         output.note(f"to set them in this shell: {eval_command}")
 
 

@@ -13,6 +13,7 @@ from typing import NamedTuple
 import typer
 
 from kcluster.basics.clock import format_time_of_day
+from kcluster.basics.command_hints import runnable
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -138,9 +139,8 @@ def events(
     processes = parse_process_ids(broker, [node.id for node in cluster_file.brokers])
     event_filter = _parse_filter(directory, what or "", types, processes, since)
     if event_filter.name and event_filter.is_topic is None:
-        output.note(
-            f"no topic or partition {event_filter.name} is known yet; see kcluster topic ls"
-        )
+        command = runnable("kcluster topic ls")
+        output.note(f"no topic or partition {event_filter.name} is known yet; see {command}")
     last = -1
     newest: deque[ClusterEvent] = deque(maxlen=min(lines, sys.maxsize))
     for event in _read_journal(directory):

@@ -8,6 +8,7 @@ from typing import Annotated
 
 import typer
 
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.quantities import parse_percentage, parse_size
 from kcluster.basics.wording import duration_text, pluralize
 from kcluster.cli.framework import output
@@ -73,7 +74,7 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
         ends_in = None if fault.ends_ms is None else duration_text(max(0, fault.ends_ms - now_ms))
         rows.append([fault.number, name, fault.effect, age, ends_in, fault.struck])
     columns = ["NUMBER", "FAULT", "EFFECT", "SINCE", "ENDS IN", "TRIGGERED"]
-    no_faults = "no fault is active; to inject one: kcluster fault --help"
+    no_faults = f"no fault is active; to inject one: {runnable('kcluster fault --help')}"
     table = Table(columns, rows, numbers=["NUMBER", "TRIGGERED"], if_empty=no_faults)
     display(output_format, table, faults=active)
 
@@ -325,6 +326,6 @@ def _print_fault(fault: InjectedFault, for_time: str | None, output_format: Form
     def print_text() -> None:
         until = "" if for_time is None else f", for {duration_text(parse_duration_ms(for_time))}"
         output.success(f"fault {fault.number}: {fault.text}{until}")
-        output.note(f"to end it: kcluster heal {fault.number}")
+        output.note(f"to end it: {runnable(f'kcluster heal {fault.number}')}")
 
     display(output_format, print_text, faults=[fault._active_fault])

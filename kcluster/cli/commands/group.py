@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 from msgspec.structs import asdict
 
-from kcluster.basics.command_hints import command_with_name
+from kcluster.basics.command_hints import command_with_name, runnable
 from kcluster.basics.group_members import CONNECT_GROUP_TEXT, CONNECT_PROTOCOL_TYPE
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import pluralize
@@ -131,13 +131,13 @@ def ls(
         ]
         for group, row in zip(groups, rows, strict=True)
     ]
-    no_groups = "no groups; start one with kcluster consume TOPIC -g GROUP"
+    no_groups = f"no groups; start one with {runnable('kcluster consume TOPIC -g GROUP')}"
     table = Table(texts + numbers, cells, numbers, is_whole=True, if_empty=no_groups)
     display(output_format, table, groups=rows)
     incomplete = [name for name, lag in lags.items() if not lag.is_complete]
     if incomplete and output_format is not Format.JSON:
         what = f"the lag of {pluralize(len(incomplete), 'group')} is incomplete"
-        output.note(f"{what}; see {command_with_name('group describe', incomplete[0])}")
+        output.note(f"{what}; see {runnable(command_with_name('group describe', incomplete[0]))}")
 
 
 def _lag_json(lag: GroupLag) -> dict[str, int | None]:
@@ -545,7 +545,7 @@ def _parse_topic_options(
             if tp not in existing:
                 what = f"topic {name} has partitions 0 to {len(existing) - 1}"
                 why = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION.name
-                raise NotFound(what, why, f"kcluster topic describe {name}{hint_options}")
+                raise NotFound(what, why, command_with_name("topic describe", name, hint_options))
             partitions.add(tp)
     return sorted(partitions)
 

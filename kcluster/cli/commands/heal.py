@@ -7,6 +7,7 @@ from functools import partial
 
 import typer
 
+from kcluster.basics.command_hints import runnable
 from kcluster.cli.commands import wait
 from kcluster.cli.commands.brokers import Timeout
 from kcluster.cli.framework import output
@@ -97,7 +98,7 @@ def repair(cluster: ClusterName = DEFAULT_CLUSTER, timeout: wait.Timeout = None)
     output.success(f"cluster {cluster} has no fault, and all its replicas are in sync")
     _note_what_remains(snapshot)
     for text, hint in describe_warnings(snapshot):
-        output.note(f"warning: {text}: {hint}")
+        output.note(f"warning: {text}: {runnable(hint)}")
 
 
 def _parse_fault_numbers(words: list[str]) -> list[int]:
@@ -107,6 +108,6 @@ def _parse_fault_numbers(words: list[str]) -> list[int]:
         return []
     for text in texts:
         if not (text.isascii() and text.isdigit() and len(text) < 10):
-            why = "each active fault has a number, which `kcluster fault ls` shows"
+            why = f"each active fault has a number, which `{runnable('kcluster fault ls')}` shows"
             raise InvalidInput(f"{text!r} is not the number of a fault", why, "kcluster heal")
     return [int(text) for text in texts]

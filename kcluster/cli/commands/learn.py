@@ -9,6 +9,7 @@ from typing import Final
 import typer
 
 from kcluster.basics import command_hints, interpreter
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import pluralize
 from kcluster.cli.framework import output
@@ -66,7 +67,7 @@ def learn(
         name = _ensure_lesson_cluster(cluster)
         with interrupt_on_termination(has_children=True):
             run_lessons(name, course)
-        output.note(f"cluster {name} is still running; to stop it: kcluster down")
+        output.note(f"cluster {name} is still running; to stop it: {runnable('kcluster down')}")
         return
     problem = why_no_tui()
     if problem:

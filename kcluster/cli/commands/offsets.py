@@ -8,6 +8,7 @@ from typing import Annotated, Any
 
 import typer
 
+from kcluster.basics.command_hints import command_with_name, shell_quote
 from kcluster.basics.partitions import TopicPartition
 from kcluster.cli.framework import admin_access, output
 from kcluster.cli.framework.options import (
@@ -167,7 +168,11 @@ def trim(
         if position.place is OffsetSpecType.OFFSET and len(partitions) > 1:
             what = f"--before {before} needs a single partition"
             why = f"{name} has {len(partitions)} partitions, and each has its own offsets"
-            raise InvalidInput(what, why, f"kcluster topic trim {name}-0 --before {before}")
+            raise InvalidInput(
+                what,
+                why,
+                command_with_name("topic trim", f"{name}-0", f" --before {shell_quote(before)}"),
+            )
         with _convert_offset_errors(topic):
             target_offsets = trimming.offsets_at(admin, partitions, position)
         results = trimming.trim_partitions(admin, target_offsets, timeout_ms).items()
@@ -184,5 +189,5 @@ def trim(
     display(output_format, Table(columns, rows, numbers=columns[:3]), topic=topic, partitions=rows)
     for tp, result in results:
         if isinstance(result, ApiError):
-            hint = f"kcluster topic offsets {topic}{hint_options}"
+            hint = command_with_name("topic offsets", topic, hint_options)
             raise admin_access.to_usage_error(f"{tp} was not trimmed", result, hint)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import typer
 
-from kcluster.basics.command_hints import shell_quote
+from kcluster.basics.command_hints import command_with_name, shell_quote
 from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.admin_access import cluster_hint_options
 from kcluster.cli.framework.options import (
@@ -175,7 +175,7 @@ def produce(
         _check_whole_input(value, key_delimiter, input_format, encoding)
     if value is not None and file is not None:
         why = "the value is a single record, but --file writes one record per line"
-        hint = f"kcluster produce {topic} --file {shell_quote(str(file))}{at}"
+        hint = command_with_name("produce", topic, f" --file {shell_quote(str(file))}{at}")
         raise InvalidInput("a value and --file cannot be used together", why, hint)
     checks_format = input_format is None
     input_format = input_format or InputFormat.LINES

@@ -9,6 +9,7 @@ from typing import Annotated
 
 import typer
 
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.quantities import parse_number, parse_size
 from kcluster.cli.framework import output
 from kcluster.cli.framework.admin_access import open_local_admin
@@ -82,7 +83,7 @@ def ls(
         for row in rows
     ]
     columns = ["USER", "CLIENT ID", "PRODUCE", "CONSUME", "REQUEST"]
-    no_quotas = f"no quotas; set one with {EXAMPLE}"
+    no_quotas = f"no quotas; set one with {runnable(EXAMPLE)}"
     table = Table(columns, cells, numbers=columns[2:], if_empty=no_quotas)
     display(output_format, table, quotas=rows)
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import typer
 
 from kcluster.basics import user_files
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.quantities import parse_size
 from kcluster.basics.wording import duration_text, pluralize
@@ -142,7 +143,7 @@ def reassign(
             view = partial(_print_status, ongoing, is_throttled=is_throttled)
             display(output_format, view, throttled=is_throttled, partitions=ongoing)
         elif throttle is not None and reassigner.throttle_config_names():
-            output.note(f"the throttle stays set until you run {REMOVES_THROTTLE}")
+            output.note(f"the throttle stays set until you run {runnable(REMOVES_THROTTLE)}")
 
 
 @contextmanager
@@ -244,7 +245,7 @@ def _print_status(reassignments: Sequence[ReassignmentProgress], *, is_throttled
     if not reassignments:
         output.note("no partition is being reassigned")
         if is_throttled:
-            output.note(f"a throttle is still set; to remove it: {REMOVES_THROTTLE}")
+            output.note(f"a throttle is still set; to remove it: {runnable(REMOVES_THROTTLE)}")
         return
     rows = []
     for p in reassignments:

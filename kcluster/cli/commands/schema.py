@@ -11,7 +11,7 @@ from typing import Annotated, Any
 import msgspec
 import typer
 
-from kcluster.basics.command_hints import shell_quote
+from kcluster.basics.command_hints import runnable, shell_quote
 from kcluster.basics.wording import printable
 from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.options import (
@@ -83,7 +83,9 @@ def ls(
         references = [reference.subject for reference in entry.references or ()]
         rows.append([entry.subject, entry.type.value, entry.version, entry.id, references])
     columns = ["SUBJECT", "TYPE", "VERSION", "ID", "REFERENCES"]
-    no_subjects = "no subjects; add one with kcluster schema register orders-value.avsc"
+    no_subjects = (
+        f"no subjects; add one with {runnable('kcluster schema register orders-value.avsc')}"
+    )
     table = Table(columns, rows, numbers=["VERSION", "ID"], if_empty=no_subjects)
     display(output_format, table, subjects=[_schema_fields(entry) for entry in entries])
 

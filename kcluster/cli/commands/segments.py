@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import typer
 
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.partitions import partitions_named
 from kcluster.basics.process_ids import COORDINATOR, process_id_for_json
 from kcluster.basics.wording import duration_text
@@ -87,7 +88,7 @@ def _print_segments(files: list[SegmentFile], cluster: str, *, is_wide: bool) ->
     from kcluster.supervisor_client.directories import cluster_directory
 
     if not files:
-        output.note("no segments; create a topic with kcluster topic create NAME")
+        output.note(f"no segments; create a topic with {runnable('kcluster topic create NAME')}")
         return
     columns = COLUMNS + (WIDE_COLUMNS if is_wide else [])
     numbers = [name for name in columns if name not in ("PARTITION", "STATE", "EPOCHS", "FILE")]
@@ -97,7 +98,8 @@ def _print_segments(files: list[SegmentFile], cluster: str, *, is_wide: bool) ->
     for segment in files:
         # The end of an active segment may look damaged while its broker is writing there.
         if segment.problem and not (segment.is_active and is_running):
-            output.note(f"{segment.path}: {segment.problem}; try kcluster verify -c {cluster}")
+            command = runnable(f"kcluster verify -c {cluster}")
+            output.note(f"{segment.path}: {segment.problem}; try {command}")
 
 
 def _select_replicas(

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 import typer
 
 from kcluster.basics import open_files
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.wording import duration_text, pluralize
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import Format, OutputFormat, parse_duration_ms
@@ -249,7 +250,7 @@ def _print_outcome(trial: SimTrial, outcome: TrialOutcome, trace: list[str]) -> 
         return
     output.print_document(outcome.failure.message)
     output.print_line(f"replay: {trial.replay_command('--trace')}")
-    output.note(f"find the fewest faults: {trial.replay_command('--shrink')}")
+    output.note(f"find the fewest faults: {runnable(trial.replay_command('--shrink'))}")
 
 
 def _format_counts(counts: dict[str, int]) -> str:
@@ -282,7 +283,8 @@ def _shrink_failure(trial: SimTrial, runs_max: int, limit_s: float, output_forma
 
             shrunk = shrink(trial, run_in_worker, runs_max=runs_max, on_attempt=print_attempt)
     except KeyboardInterrupt:
-        output.note(f"stopped; fewest faults so far: {smallest.replay_command('--trace')}")
+        command = runnable(smallest.replay_command("--trace"))
+        output.note(f"stopped; fewest faults so far: {command}")
         return EXIT_INTERRUPTED
     result = _outcome_json(shrunk.trial, shrunk.outcome)
     result.update(runs=shrunk.runs, is_done=shrunk.is_done, is_repeatable=shrunk.is_repeatable)
@@ -365,7 +367,8 @@ def _run_many_seeds(
             path.unlink()
     print_json_or_text(output_format, partial(_print_summary, summary), summary)
     if not is_over:
-        output.note(f"continue with: {trial.replay_command('--resume', str(path), seeds=seeds)}")
+        command = runnable(trial.replay_command("--resume", str(path), seeds=seeds))
+        output.note(f"continue with: {command}")
     if is_interrupted:
         return EXIT_INTERRUPTED
     return EXIT_CHECK_FAILED if summary.failures else 0
@@ -404,7 +407,7 @@ class _SeedProgress:
             output.note(f"{done_count:,} of {pluralize(self._total, 'seed')}, {text}")
 
     def print_failure(self, failed: FailedSeed) -> None:
-        text = f"seed {failed.seed}: {', '.join(failed.kinds)}; replay: {failed.replay}"
+        text = f"seed {failed.seed}: {', '.join(failed.kinds)}; replay: {runnable(failed.replay)}"
         if self._progress is not None:
             self._progress.console.print(text, markup=False, soft_wrap=True)
         else:

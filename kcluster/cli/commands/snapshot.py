@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from kcluster.basics.command_hints import make_hints_runnable
+from kcluster.basics.command_hints import runnable
 from kcluster.cli.framework import output, project_guard
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -107,7 +107,7 @@ def restore(
         warnings = restore_snapshot(permit, control, c.RestoreSnapshot(name, timeout_ms))
     output.success(f"snapshot {name} is restored")
     for warning in warnings:
-        output.warning(make_hints_runnable(warning))
+        output.warning(warning)
 
 
 @app.command()
@@ -130,7 +130,7 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
     ]
     cells = [[name, output.format_time(ms), n, output.size(size)] for name, ms, n, size in rows]
     columns = ["NAME", "SAVED", "BROKERS", "SIZE"]
-    no_snapshots = "no snapshots; save one with kcluster snapshot save NAME"
+    no_snapshots = f"no snapshots; save one with {runnable('kcluster snapshot save NAME')}"
     table = Table(columns, cells, numbers=columns[2:], if_empty=no_snapshots)
     fields = ("name", "saved_ms", "brokers", "size_bytes")
     display(output_format, table, snapshots=[dict(zip(fields, row, strict=True)) for row in rows])

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import typer
 
 from kcluster.basics.addresses import format_address
-from kcluster.basics.command_hints import make_hints_runnable
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.partitions import NO_LEADER
 from kcluster.basics.wording import duration_text, format_duration, pluralize
 from kcluster.cli.framework import connection_options, output
@@ -209,19 +209,18 @@ def _render_status(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
         process = f"  pid {registry.pid}  {output.size(registry.rss)}" if registry.pid else ""
         parts.append(styled_line(f"registry  {registry.url}  {registry.state}{process}"))
     parts += [
-        styled_line(make_hints_runnable(text), style)
-        for text, style in _diagnosis_lines(snapshot, is_wide=is_wide)
+        styled_line(text, style) for text, style in _diagnosis_lines(snapshot, is_wide=is_wide)
     ]
     notices = snapshot.notices if is_wide else snapshot.notices[:NOTICES_SHOWN]
     parts += [styled_line(f"· {notice}", "dim") for notice in notices]
     if more := len(snapshot.notices) - len(notices):
-        hint = make_hints_runnable("kcluster status -o wide")
+        hint = runnable("kcluster status -o wide")
         parts.append(styled_line(f"· {more} more: {hint}", "dim"))
     waits = held_back_texts(snapshot)
     if len(waits) > NOTICES_SHOWN:
         others = pluralize(len(waits) - NOTICES_SHOWN, "other transaction")
-        waits[NOTICES_SHOWN:] = [f"{others}: kcluster transaction ls"]
-    parts += [styled_line(make_hints_runnable(f"· {text}")) for text in waits]
+        waits[NOTICES_SHOWN:] = [f"{others}: {runnable('kcluster transaction ls')}"]
+    parts += [styled_line(f"· {text}") for text in waits]
     if snapshot.external is None:
         parts += [styled_line(""), _coordinator_table(snapshot, is_wide=is_wide)]
         parts += [styled_line(""), _broker_table(snapshot, is_wide=is_wide)]
@@ -237,8 +236,8 @@ def _render_status(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
         parts += [styled_line(""), table, styled_line(legend, "dim")]
         if moving:
             text = f"{pluralize(moving, 'partition')} being reassigned"
-            text += "" if snapshot.external else ": kcluster reassign --status"
-            parts.append(styled_line(make_hints_runnable(text), "dim"))
+            text += "" if snapshot.external else f": {runnable('kcluster reassign --status')}"
+            parts.append(styled_line(text, "dim"))
     elif snapshot.external and snapshot.brokers:
         text = "There are no topics that this user may describe."
         parts += [styled_line(""), styled_line(text, "dim")]
@@ -267,7 +266,7 @@ def _diagnosis_lines(snapshot: ClusterSnapshot, *, is_wide: bool) -> Iterator[tu
         yield from ((text, "") for text in describe_availability(snapshot, most))
         yield from ((text, "bold") for text in describe_way_back(problems))
     for text, hint in describe_warnings(snapshot):
-        yield f"warning: {text}: {hint}", "yellow"
+        yield f"warning: {text}: {runnable(hint)}", "yellow"
 
 
 def _process_row(process: CoordinatorStatus | BrokerStatus) -> dict[str, Any]:

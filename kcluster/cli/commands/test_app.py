@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.signals import ENDING_SIGNALS
 from kcluster.cli.commands.run import require_executable
 from kcluster.cli.framework import output
@@ -287,5 +288,5 @@ def _restart_kept_cluster(name: str) -> None:
         )
         starting.start(spec, launch, lambda _: None)
         command = "top"
-    output.note(f"cluster {name} is kept; see it with kcluster {command} -c {name}")
-    output.note(f"to delete it: kcluster purge -c {name}")
+    output.note(f"cluster {name} is kept; see it with {runnable(f'kcluster {command} -c {name}')}")
+    output.note(f"to delete it: {runnable(f'kcluster purge -c {name}')}")

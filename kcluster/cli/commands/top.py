@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
+from kcluster.basics.command_hints import runnable
 from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -225,7 +226,7 @@ def _handle_tui_exit(
         output.note(f"cluster {cluster} is down; its data is kept")
     else:
         down = f"kcluster down{format_cluster_option(cluster)}"
-        output.note(f"cluster {cluster} is still running; to stop it: {down}")
+        output.note(f"cluster {cluster} is still running; to stop it: {runnable(down)}")
 
 
 def _wait_and_print_load_report(load: LoadRunThread, shutdown_guard: TuiShutdownGuard) -> None:

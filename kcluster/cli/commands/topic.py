@@ -8,7 +8,7 @@ from typing import Annotated, Any, NamedTuple
 
 import typer
 
-from kcluster.basics.command_hints import command_with_name
+from kcluster.basics.command_hints import command_with_name, runnable
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.basics.wording import pluralize
 from kcluster.cli.commands import cleanup, offsets
@@ -179,7 +179,8 @@ def ls(
         row | {"size": None if total.size is None else output.size(total.size)}
         for row, total in zip(rows, totals.values(), strict=True)
     ]
-    table = Table(columns, cells, numbers=columns[1:], is_whole=True, if_empty=cleanup.NO_TOPICS)
+    no_topics = f"no topics; create one with {runnable('kcluster topic create NAME')}"
+    table = Table(columns, cells, numbers=columns[1:], is_whole=True, if_empty=no_topics)
     display(output_format, table, topics=rows)
     if output_format is not Format.JSON:
         _note_unknown_totals(totals.values())

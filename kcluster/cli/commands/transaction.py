@@ -11,7 +11,7 @@ from typing import Any
 import typer
 from msgspec.structs import asdict
 
-from kcluster.basics.command_hints import command_with_name, make_hints_runnable, shell_quote
+from kcluster.basics.command_hints import command_with_name, runnable, shell_quote
 from kcluster.basics.partitions import TopicPartition, parse_partition_name
 from kcluster.basics.wording import duration_text, pluralize, similar_names
 from kcluster.cli.framework import connection_options, output
@@ -155,10 +155,11 @@ def _print_list(
     ]
     output.table(columns, rows, numbers=columns[4:], is_whole=True)
     for txn in hanging:
-        command = _abort_command_hint(txn)
+        command = runnable(_abort_command_hint(txn))
         output.note(f"{_partition_of(txn)} has a hanging transaction; to end it: {command}")
     if len(hanging) > 1:
-        output.note("to end all hanging transactions: kcluster transaction abort --hanging")
+        command = runnable("kcluster transaction abort --hanging")
+        output.note(f"to end all hanging transactions: {command}")
 
 
 @app.command()
@@ -296,7 +297,7 @@ def explain_stable_offset(
         f"{tp}: the last stable offset {position}, because of {whose};"
         f" the high watermark is {high_watermark}"
     )
-    command = make_hints_runnable(_abort_command_hint(first))
+    command = runnable(_abort_command_hint(first))
     if first.transaction is None:
         # No program can commit a transaction that has no transaction coordinator.
         output.print_line(f"  to end it: {command}")
@@ -400,7 +401,7 @@ def abort(
             except ApiError as error:
                 if error.code is not ErrorCode.INVALID_TXN_STATE:
                     raise
-                hint = f"kcluster transaction describe {tp}{at}"
+                hint = command_with_name("transaction describe", str(tp), at)
                 raise UsageError("nothing was aborted", str(error), hint) from None
         output.success(f"the transaction at offset {offset} of {tp} is aborted")
         return
@@ -410,7 +411,7 @@ def abort(
             _find_partitions(admin, name, at)
             what = f"{name} is not a transactional id"
             why = "a transaction in a partition is named by its first offset, too"
-            raise InvalidInput(what, why, f"kcluster transaction describe {name}{at}")
+            raise InvalidInput(what, why, command_with_name("transaction describe", name, at))
         [transaction] = transactions
         if transaction.state == "Ongoing":
             output.warning(f"{name} has an open transaction; {RESTART_ADVICE}")

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import typer
 
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.limits import FIRST_ID_MAX
 from kcluster.basics.process_ids import COORDINATOR, REGISTRY
 from kcluster.cli.commands.top import run_tui, why_no_tui
@@ -423,7 +424,9 @@ class _UpCommand:
         topics = [topic for project in projects for topic in project.topics]
         first_step = f"consume {topics[0]} --from start" if topics else "topic create orders"
         for command in (first_step, "kill-broker --random", "top"):
-            output.note(f"  kcluster {command}{format_cluster_option(self._spec.name)}")
+            output.note(
+                "  " + runnable(f"kcluster {command}{format_cluster_option(self._spec.name)}")
+            )
         if not self._spec.detached:
             output.note("Ctrl-C stops the cluster and keeps its data")
 

@@ -10,7 +10,7 @@ from typing import Annotated
 
 import typer
 
-from kcluster.basics.command_hints import command_with_name
+from kcluster.basics.command_hints import command_with_name, runnable
 from kcluster.cli.framework import output
 from kcluster.cli.framework.admin_access import open_local_admin, similar_names_text
 from kcluster.cli.framework.options import (
@@ -149,7 +149,9 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
         mechanisms = [info.mechanism for info in credentials]
         rows.append({"user": name, "mechanisms": mechanisms, "password_file": path})
     columns = ["USER", "MECHANISMS", "PASSWORD FILE"]
-    table = Table(columns, rows, if_empty="no users; add one with kcluster user add NAME")
+    table = Table(
+        columns, rows, if_empty=f"no users; add one with {runnable('kcluster user add NAME')}"
+    )
     display(output_format, table, users=rows)
 
 
@@ -198,4 +200,5 @@ def _set_password(admin: Admin, cluster: str, name: str, password: str) -> None:
             f"{name} can authenticate only with PLAIN: as in Kafka, SCRAM needs a name in ASCII"
         )
     if not set(WITH_PASSWORD) & set(cluster_file.security.mechanisms):
-        output.note("nobody can authenticate with a password without kcluster up --auth scram")
+        command = runnable("kcluster up --auth scram")
+        output.note(f"nobody can authenticate with a password without {command}")

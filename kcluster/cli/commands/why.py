@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import typer
 from msgspec.structs import asdict, replace
 
-from kcluster.basics.command_hints import command_with_name, make_hints_runnable
+from kcluster.basics.command_hints import command_with_name
 from kcluster.basics.partitions import (
     NO_LEADER,
     SHARE_STATE_TOPIC,
@@ -195,7 +195,7 @@ def _explain_present_state(
     wanted = set(partitions)
     statuses = [status for status in snapshot.partitions if status.tp in wanted]
     for line in describe_partitions(snapshot, statuses):
-        output.print_line(make_hints_runnable(line))
+        output.print_line(line)
     responding = {b.id for b in snapshot.brokers if b.state == "running" and not b.is_silent}
     return [status.tp for status in statuses if status.leader in responding]
 

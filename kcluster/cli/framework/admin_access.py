@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
-from kcluster.basics.command_hints import is_local_cluster, is_saved_cluster
+from kcluster.basics.command_hints import command_with_name, is_local_cluster, is_saved_cluster
 from kcluster.basics.partitions import TopicPartition, parse_partition_name, partitions_by_topic
 from kcluster.basics.wording import (
     consecutive_ranges,
@@ -172,7 +172,7 @@ def find_partitions(
             partitions.add(tp)
         else:
             why = f"{tp.topic} has {pluralize(counts[tp.topic], 'partition')}, numbered from 0"
-            hint = f"kcluster topic describe {tp.topic}{hint_options}"
+            hint = command_with_name("topic describe", tp.topic, hint_options)
             raise NotFound(f"there is no partition {text}", why, hint)
     return sorted(partitions)
 
@@ -188,7 +188,7 @@ def to_usage_error(what: str, error: ApiError, hint: str) -> UsageError:
     """Return the error with which a command exits when the cluster has refused a request. `what`
     says what failed."""
     if error.code is ErrorCode.SECURITY_DISABLED:
-        hint = ""  # The message of the broker says how to get ACLs.
+        hint = "kcluster up --acls" if is_local_cluster() else ""
     elif error.code.name.endswith("AUTHORIZATION_FAILED") and is_local_cluster():
         hint = "kcluster acl ls"  # The owner of a local cluster may read the ACLs.
     kind = NotFound if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else UsageError

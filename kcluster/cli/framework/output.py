@@ -16,7 +16,7 @@ import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from kcluster.basics.command_hints import make_hints_runnable, without_password
+from kcluster.basics.command_hints import runnable, with_runnable_commands, without_password
 from kcluster.basics.quantities import format_size
 from kcluster.basics.wording import printable
 from kcluster.errors import ApiError, KclusterError, UsageError
@@ -103,9 +103,8 @@ def print_json(value: object) -> None:
 
 
 def note(text: str) -> None:
-    """Print progress or a hint. `make_hints_runnable` adapts the commands in it to this user's
-    command line."""
-    _write_note(printable(make_hints_runnable(text)))
+    """Print progress or advice. The caller passes each command in it to `runnable`."""
+    _write_note(printable(text))
 
 
 def warning(text: str) -> None:
@@ -141,7 +140,7 @@ def erase_progress() -> None:
 
 def success(text: str) -> None:
     """Print a line with a check mark on standard error, to say that a step is complete."""
-    _write_note(f"{_verdict_mark('ok', sys.stderr)} {printable(make_hints_runnable(text))}")
+    _write_note(f"{_verdict_mark('ok', sys.stderr)} {printable(text)}")
 
 
 def print_marked_line(verdict: str, text: str) -> None:
@@ -157,7 +156,7 @@ def print_check(verdict: str, subject: str, text: str, hint: str = "") -> None:
     """
     print_marked_line(verdict, f"{printable(subject):<13} {text}")
     if hint:
-        print_line(f"  {'':<13} try: {make_hints_runnable(hint)}")
+        print_line(f"  {'':<13} try: {runnable(hint)}")
 
 
 _MARKS = {"ok": ("✓", 32), "warning": ("!", 33), "wrong": ("✗", 31)}
@@ -184,14 +183,17 @@ def print_error(problem: KclusterError, examples: Sequence[str] = ()) -> None:
         why = [f"  {part}" for part in why] if why[1:] else why
         lines = [f"error: {problem.what}", *why]
         if examples:
-            lines += ["examples:", *(f"  {example}" for example in examples)]
-        lines.append(problem.hint and f"try: {problem.hint}")
+            lines += [
+                "examples:",
+                *(f"  {with_runnable_commands(example)}" for example in examples),
+            ]
+        lines.append(problem.hint and f"try: {runnable(problem.hint)}")
     elif isinstance(problem, ApiError):
         lines = [f"error: {problem.message or problem.code.name}", problem.code.name]
     else:
         lines = [f"error: {problem}"]
     for text in filter(None, lines):
-        sys.stderr.write(printable(without_password(make_hints_runnable(text))) + "\n")
+        sys.stderr.write(printable(without_password(text)) + "\n")
     sys.stderr.flush()
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, Literal, NamedTuple
 
+from kcluster.basics.command_hints import with_runnable_commands
 from kcluster.errors import InvalidInput
 
 
@@ -57,6 +58,8 @@ def check_conflicts(is_given: Mapping[str, bool]) -> None:
     for option, relation, other, why in RULES:
         if is_given[option] and relation == "excludes" and is_given[other]:
             what = f"{option} and {other} cannot be used together"
-            raise InvalidInput(what, why, f"the same command without {other}")
+            raise InvalidInput(
+                what, with_runnable_commands(why), f"the same command without {other}"
+            )
         if is_given[option] and relation == "needs" and not is_given[other]:
             raise InvalidInput(f"{option} needs {other}", why, f"the same command with {other}")

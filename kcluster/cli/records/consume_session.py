@@ -169,7 +169,7 @@ class ConsumeSession:
                 also = "; use -e to exit at the end"
             self.print_idle_note(also)
             if self.isolation is Isolation.READ_COMMITTED:
-                command = f"kcluster transaction ls{self.at}"
+                command = command_hints.runnable(f"kcluster transaction ls{self.at}")
                 output.note(f"records of open transactions follow after their commit: {command}")
 
     def hint_if_begun_at_end(self, consumer: Consumer, group: str | None = None) -> None:
@@ -193,7 +193,7 @@ class ConsumeSession:
             " that position; with --from start, a new group begins at the start"
         )
         reset = command_hints.command_with_name("group reset", group, options + self.at)
-        output.note(f"to let this group read the existing records: {reset}")
+        output.note(f"to let this group read the existing records: {command_hints.runnable(reset)}")
 
     def print_count(self) -> None:
         """Print the number of records when Ctrl-C ends the command. With --grep, do nothing,
@@ -235,7 +235,8 @@ class ConsumeSession:
                 similar = f" (did you mean {' or '.join(near)}?)" if near else ""
                 wait_reasons.print_reason(reason, f"{similar}; waiting for it")
                 continue
-            hint = "topic ls" if command_hints.is_saved_cluster() else f"topic create {topic}"
+            create = f"topic create {command_hints.shell_quote(topic)}"
+            hint = "topic ls" if command_hints.is_saved_cluster() else create
             if near:
                 hint = f"consume {near[0]} --from start -e"
             why = f"similar names: {', '.join(near)}" if near else "UNKNOWN_TOPIC_OR_PARTITION"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from kcluster.basics.command_hints import shell_quote
+from kcluster.basics.command_hints import command_with_name, runnable
 from kcluster.cli.framework import output
 from kcluster.cli.framework.admin_access import open_admin
 from kcluster.cli.framework.signal_handlers import catch_interrupts
@@ -65,7 +65,7 @@ def read_share_group(transport: Transport, session: ConsumeSession, group: str, 
         timeouts=WAIT_FOR_TOPIC,
     )
     acknowledge = getattr(consumer, ack)
-    group_arguments = f"{shell_quote(group)}{session.at}"
+    reset = command_with_name("group reset", group, f"{session.at} --to start")
     with catch_interrupts() as interrupted, consumer:
         while not interrupted.is_set() and not session.has_reached_limit:
             try:
@@ -89,7 +89,6 @@ def read_share_group(transport: Transport, session: ConsumeSession, group: str, 
                 if session.position.place is OffsetSpecType.END:
                     output.note(
                         "a share group begins at the end, unless its first member has --from start;"
-                        " without members, this moves it:"
-                        f" kcluster group reset {group_arguments} --to start"
+                        f" without members, this moves it: {runnable(reset)}"
                     )
     session.exit_if_interrupted(interrupted)

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 import typer
 
-from kcluster.basics.command_hints import command_with_name
+from kcluster.basics.command_hints import command_with_name, runnable
 from kcluster.basics.wording import pluralize
 from kcluster.cli.framework import output
 from kcluster.cli.framework.signal_handlers import handle_signals
@@ -293,7 +293,7 @@ class ProduceSession:
         if not is_done:
             what = "not all records were acknowledged"
             why = "the brokers did not respond in time"
-            raise UsageError(what, why, f"kcluster topic describe {self.topic}{self.at}")
+            raise UsageError(what, why, command_with_name("topic describe", self.topic, self.at))
 
     def _wait_for_in_flight(self) -> None:
         self.producer.flush(GIVE_UP_S)
@@ -364,9 +364,9 @@ class ProduceSession:
             case TransactionOutcome.ABORTED:
                 output.note(f"transaction {name} aborted: read_committed skips its {written}")
             case TransactionOutcome.UNKNOWN:
+                hint = runnable(command_with_name("transaction describe", name, self.at))
                 output.note(
-                    f"it is not known whether transaction {name} was committed; see: kcluster"
-                    f" transaction describe {name}{self.at}"
+                    f"it is not known whether transaction {name} was committed; see: {hint}"
                 )
 
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from kcluster.basics.command_hints import command_with_name, make_hints_runnable
+from kcluster.basics.command_hints import command_with_name, runnable
 from kcluster.basics.partitions import parse_partition_name
 from kcluster.basics.wording import duration_text, format_duration
 from kcluster.cli.framework import output
@@ -58,9 +58,8 @@ class TargetTopic:
     def on_created(self, _: str) -> None:
         """The producer calls this when it has created the topic."""
         self._is_created = True
-        output.note(
-            f"topic {self._name} did not exist, and was created; see kcluster topic ls{self._at}"
-        )
+        command = runnable(f"kcluster topic ls{self._at}")
+        output.note(f"topic {self._name} did not exist, and was created; see {command}")
 
     def warn_if_name_is_a_partition(self) -> None:
         """Print a warning for a name such as `orders-0` if only the topic `orders` exists, because
@@ -72,7 +71,7 @@ class TargetTopic:
             if not _has_topic(admin, self._name) and _has_topic(admin, topic):
                 command = command_with_name("produce", topic, f" -p {index}{self._at}")
                 what = f"{self._name} is taken as a new topic, and not as a partition of {topic}"
-                output.warning(make_hints_runnable(f"{what}; for that partition: {command}"))
+                output.warning(f"{what}; for that partition: {runnable(command)}")
 
     def prepare_for_block(
         self, records: Sequence[InputRecord], key: bytes | None, partition: int | None
@@ -139,8 +138,8 @@ class TargetTopic:
             what = f"the record in line {number} is {duration_text(age_ms)} old"
             result = "so the next retention check can delete it"
             keep = command_with_name("topic config", self._name, f" -X retention.ms=-1{self._at}")
-            text = f"{what}, and {retention_text}, {result}; to keep such records: {keep}"
-            output.warning(make_hints_runnable(text))
+            text = f"{what}, and {retention_text}, {result}; to keep such records: {runnable(keep)}"
+            output.warning(text)
 
     def _look_up_retention(self) -> tuple[int, str] | None:
         """Return None if the topic deletes no record for its timestamp. A user who may write to a

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 
+from kcluster.basics.command_hints import command_with_name
 from kcluster.cli.reports import wait_reasons
 from kcluster.client.runners.driver import Transport
 from kcluster.client.transport.connect import ConnectionTarget
@@ -39,10 +40,12 @@ def error_for_code(
     """
     match code:
         case ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if message and not lacks_topic:
-            return NotFound(message, code.name, f"kcluster topic describe {topic}{hint_options}")
+            return NotFound(
+                message, code.name, command_with_name("topic describe", topic, hint_options)
+            )
         case ErrorCode.UNKNOWN_TOPIC_OR_PARTITION | ErrorCode.LEADER_NOT_AVAILABLE:
             what = f"there is no topic {topic}"
-            return NotFound(what, code.name, f"kcluster topic create {topic}{hint_options}")
+            return NotFound(what, code.name, command_with_name("topic create", topic, hint_options))
         case ErrorCode.INVALID_TOPIC_EXCEPTION if topic_name_problem(topic) is None:
             why = "it is internal, or its name is too similar to that of another topic"
             hint = f"kcluster topic create {topic}{hint_options}, which says what is wrong"

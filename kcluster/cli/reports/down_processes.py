@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.wording import state_phrase
 from kcluster.cli.framework import output
 from kcluster.cli.reports.recovery import show_log_recovery
@@ -22,7 +23,7 @@ def warn_of_down_processes(control: ControlClient) -> list[int]:
     )
     output.warning(states)
     if any(process.id >= 0 and process.state == "running" for process in processes):
-        output.note("to bring everything back: kcluster repair")
+        output.note(f"to bring everything back: {runnable('kcluster repair')}")
         return []
     return [process.id for process in down]
 

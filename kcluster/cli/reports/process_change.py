@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from kcluster.basics import clock
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import format_duration
 from kcluster.cli.framework import output
@@ -78,7 +79,7 @@ class ProcessChangeNotes:
         except UsageError:
             return []
         losses = describe_possible_loss(snapshot, since_ms=self._first_ms)
-        warnings = [f"warning: {text}: {hint}" for text, hint in losses]
+        warnings = [f"warning: {text}: {runnable(hint)}" for text, hint in losses]
         if pending_kills:
             warnings.append(f"warning: {pending_kills}")
         return [*_describe_state(snapshot, ids, back_after_ms), *warnings]
@@ -152,6 +153,7 @@ def _describe_state(
         yield f"{process_names(away)} will be started again, because of --restart always"
     elif own_steps:
         state = "paused" if is_paused else "down"
-        yield f"{process_names(away)} will stay {state} until you run: {format_steps(own_steps)}"
+        commands = runnable(format_steps(own_steps))
+        yield f"{process_names(away)} will stay {state} until you run: {commands}"
     if (all_steps := way_back(problems)) not in ([], own_steps):
-        yield f"to fix the whole cluster: {format_steps(all_steps)}"
+        yield f"to fix the whole cluster: {runnable(format_steps(all_steps))}"

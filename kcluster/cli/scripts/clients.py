@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.addresses import LOOPBACK_HOSTS
+from kcluster.basics.command_hints import with_runnable_commands
 from kcluster.cli.framework import output
 from kcluster.cli.scripts.script import Arguments, Option, parse_integer
 from kcluster.client.admin import Admin, connect_admin
@@ -123,7 +124,7 @@ def read_client_config(
         raise error.reworded(hint="--bootstrap-server localhost:9092") from None
     for name, why in (refused or {}).items():
         if name in given:
-            raise InvalidInput(f"the property {name} is not supported", why)
+            raise InvalidInput(f"the property {name} is not supported", with_runnable_commands(why))
     if given.get("bootstrap.servers") in (addresses, bootstrap):
         del given["bootstrap.servers"]
     security, used = _read_security(given, file or "the command line")

@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, Literal, TypeAlias
 
+from kcluster.basics.command_hints import with_runnable_commands
 from kcluster.cli.framework import output
 from kcluster.cli.scripts.clients import (
     BOOTSTRAP_SERVER,
@@ -76,7 +77,10 @@ def run(arguments: Arguments) -> int:
 def _read_entity(arguments: Arguments) -> _Entity:
     for type in arguments.values("--entity-type"):
         if type in OTHER_TYPES:
-            raise InvalidInput(f"--entity-type {type} is not supported", *OTHER_TYPES[type])
+            why, hint = OTHER_TYPES[type]
+            raise InvalidInput(
+                f"--entity-type {type} is not supported", with_runnable_commands(why), hint
+            )
         if type not in KINDS:
             raise InvalidInput(f"--entity-type has {type!r}", f"it takes {' or '.join(KINDS)}")
     entities = [_Entity("topic", name) for name in arguments.values("--topic")]

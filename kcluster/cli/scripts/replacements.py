@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from kcluster.basics.addresses import LOOPBACK_HOSTS
-from kcluster.basics.command_hints import shell_quote
+from kcluster.basics.command_hints import runnable, shell_quote, with_runnable_commands
 from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.directories import list_recorded_clusters
@@ -76,7 +76,7 @@ def find_replacement(
             continue
         used = _VALUE.findall(command.replace("{cluster}", "{address}"))
         if condition[:1] != ["only"] or (wanted == others and values.keys() <= set(used)):
-            return _fill(why, command, values)
+            return _fill(with_runnable_commands(why), command, values)
     why = "it has only Kafka's everyday scripts; Kafka's own tools can connect to its brokers"
     return why, "kcluster --help"
 
@@ -138,9 +138,11 @@ def _fill(why: str, command: str, values: Mapping[str, str]) -> tuple[str, str]:
     )
     if missing := [key for key in _VALUE.findall(command) if key not in texts]:
         name = command.partition("kcluster ")[2].split()[0]
-        why = f"`kcluster {name}` does this, and your line names no {missing[0]} for it"
+        ours = runnable(f"kcluster {name}")
+        why = f"`{ours}` does this, and your line names no {missing[0]} for it"
         command = f"kcluster {name} --help"
-    return why, command.format_map(texts)
+    shell_words, program, arguments = command.format_map(texts).partition("kcluster ")
+    return why, shell_words + runnable(program + arguments)  # A row can begin with `time`.
 
 
 def _local_cluster_at(bootstrap: str) -> str | None:

@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from kcluster.basics.command_hints import with_runnable_commands
 from kcluster.basics.release import describe_release
 from kcluster.cli.framework import output
 from kcluster.cli.reports.wait_reasons import print_client_warnings
@@ -176,7 +177,8 @@ class Script:
                 return option
         for missing in (ZOOKEEPER, *self.missing):
             if name == missing.name:
-                raise InvalidInput(f"{name} is not supported", missing.why, missing.hint)
+                why = with_runnable_commands(missing.why)
+                raise InvalidInput(f"{name} is not supported", why, missing.hint)
         raise InvalidInput(f"{self.name} has no option {typed}", "", f"{self.name} --help")
 
     def _choose_action(self, given: dict[str, list[str]]) -> str:

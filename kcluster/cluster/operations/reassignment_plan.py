@@ -101,7 +101,7 @@ def assign_to_brokers(
             raise TooFewBrokers(
                 f"{tp} cannot have {pluralize(count, 'replica')} on {_format_brokers(brokers)}",
                 "a broker holds at most one replica of a partition",
-                "kcluster add-broker, or fewer replicas: kcluster reassign TOPIC --replicas N",
+                "kcluster add-broker, or kcluster reassign TOPIC --replicas N, for fewer replicas",
             )
         load.subtract(have)
         present = [id for id in have if id in brokers]

@@ -13,7 +13,7 @@ import contextlib
 from pathlib import Path
 from typing import Final
 
-from kcluster.basics.command_hints import command_with_name
+from kcluster.basics.command_hints import command_with_name, runnable
 from kcluster.basics.entry_names import Entry
 from kcluster.basics.partitions import OFFSETS_TOPIC
 from kcluster.client.admin import Admin
@@ -95,7 +95,7 @@ def _newer_group_warning(group: Group, saved_topics: set[str]) -> str:
         options = " --share" if group.type == SHARE else ""
         options += "".join(f" --topic {topic}" for topic in sorted(topics))
         reset = command_with_name("group reset", group.group, f"{options} --to earliest")
-        remedy = f"Stop them, run `{reset}`, and start them again"
+        remedy = f"Stop them, run `{runnable(reset)}`, and start them again"
     return (
         f"group {group.group} is newer than the snapshot, so its running consumers have lost their"
         f" offsets, and can skip records. {remedy}."

@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import join_truncated, pluralize
@@ -361,7 +362,7 @@ class ProjectPlan:
                 why = ", because it had others before the file had these"
             self._warn(
                 f"{project.path}: topic {name} does not have the file's records{why};"
-                f" kcluster reset -c {self._cluster_file.name} writes them"
+                f" {runnable(f'kcluster reset -c {self._cluster_file.name}')} writes them"
             )
 
 

@@ -7,7 +7,7 @@ from typing import assert_never
 
 import msgspec
 
-from kcluster.basics.command_hints import command_with_name
+from kcluster.basics.command_hints import command_with_name, runnable
 from kcluster.basics.wording import join_with_and, printable
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.observe.diagnosis.availability import (
@@ -59,7 +59,7 @@ def describe_step(step: Step) -> str:
 def format_steps(steps: Sequence[Step], options: str = "") -> str:
     """Return one line for a shell that takes these steps.
 
-    `options` names the cluster, as in " -c dev". Commands leave that to `make_hints_runnable`."""
+    `options` names the cluster, as in " -c dev". Commands leave that to `runnable`."""
     return " && ".join(step.command_line(options) for step in steps)
 
 
@@ -72,17 +72,17 @@ def describe_way_back(problems: Sequence[Problem]) -> Iterator[str]:
     """Yield a line for each step that the user has to take, or say that there is none."""
     steps = way_back(problems)
     for step in steps:
-        yield f"{'next' if step is steps[0] else 'then'}: {format_steps([step])}"
+        yield f"{'next' if step is steps[0] else 'then'}: {runnable(format_steps([step]))}"
     if any(step.action is Action.ABORT for step in steps):
         yield ABORT_WARNING
     if tasks := describe_user_tasks(problems):
-        yield f"no command fixes all of this: {tasks}, and then run kcluster repair"
+        yield f"no command fixes all of this: {tasks}, and then run {runnable('kcluster repair')}"
     elif problems and not steps:
         yield "the cluster is recovering, and needs no command"
     if names := [str(tp) for problem in problems for tp in problem.last_resort]:
         if any(name.startswith("-") for name in names):
             names.insert(0, "--")
-        command = f"kcluster elect-leaders --unclean {' '.join(names)}"
+        command = runnable(f"kcluster elect-leaders --unclean {' '.join(names)}")
         yield f"only if the cause cannot be removed: {command}  # {LOSS_WARNING}"
 
 

@@ -23,6 +23,7 @@ from typing import Final, NamedTuple, TypeVar
 
 import msgspec
 
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.entry_names import Entry
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
@@ -371,7 +372,7 @@ def _check_checkpoints(cluster: ClusterToVerify, report: VerifyReport) -> Checkp
                 report.damage.append(Damage("", -1, broker, path, str(error)))
         report.notes += [
             f"{directory.name}/{path.name}: the broker has set it aside, so it was not checked;"
-            " `kcluster events --type warning` says why"
+            f" `{runnable('kcluster events --type warning')}` says why"
             for path in own_entries(directory, Entry.STRAY_PARTITION)
         ]
     return stored

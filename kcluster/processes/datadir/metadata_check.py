@@ -15,6 +15,7 @@ from __future__ import annotations
 import shlex
 from pathlib import Path
 
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.entry_names import Entry
 from kcluster.core.log.checkpoints import read_previous_broker_epoch
 from kcluster.core.log.partition_metadata import FILE_NAME as PARTITION_METADATA
@@ -38,7 +39,7 @@ def require_current_metadata(name: str, directory: Path, *, is_copy: bool) -> Cl
     log_dir = coordinator_dir / DIRECTORY
     what = f"cluster {name} cannot start"
     put_back = f"put back the latest {shlex.quote(str(coordinator_dir))}"
-    start_empty = f"or delete all its data with kcluster up -c {name} --fresh"
+    start_empty = f"or delete all its data with {runnable(f'kcluster up -c {name} --fresh')}"
     try:
         image = MetadataLog(ReadOnlyFiles(coordinator_dir), 0).load(Turn())
     except CorruptLogError as error:

@@ -33,6 +33,7 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.command_hints import command_with_name
 from kcluster.basics.entry_names import Entry, is_directory_name
 from kcluster.basics.partitions import TopicPartition
 from kcluster.core.log import checkpoints
@@ -135,7 +136,7 @@ def find_snapshot(cluster_dir: Path, name: str) -> Snapshot:
         raise NotFound(f"there is no snapshot {name}", why, hint)
     names = ", ".join(snapshot.name for snapshot in snapshots)
     why = f"snapshots: {names}" if names else "the cluster has none"
-    hint = "kcluster snapshot ls" if names else f"kcluster snapshot save {name}"
+    hint = "kcluster snapshot ls" if names else command_with_name("snapshot save", name)
     raise NotFound(f"there is no snapshot {name}", why, hint)
 
 

@@ -10,6 +10,7 @@ import contextlib
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.wording import pluralize
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.processes.network.listeners import (
@@ -277,9 +278,10 @@ def _least_used_rack(brokers: Sequence[BrokerEntry]) -> str:
 def refuse_fewer_brokers(cluster: ClusterFile, count: int) -> None:
     """Raise UsageError if a start asks for fewer brokers than the cluster has."""
     if count < len(cluster.brokers):
+        last_id = max(broker.id for broker in cluster.brokers)
+        remove = runnable(f"kcluster remove-broker {last_id} -c {cluster.name}")
         raise UsageError(
             f"cluster {cluster.name} has {pluralize(len(cluster.brokers), 'broker')}, not {count}",
             "a broker can only be removed while the cluster runs, as its replicas move first",
-            f"{start_hint(name=cluster.name)} starts all of them; then kcluster remove-broker"
-            f" {max(broker.id for broker in cluster.brokers)} -c {cluster.name}",
+            f"{start_hint(name=cluster.name)} starts all of them; then {remove}",
         )

@@ -542,7 +542,7 @@ class CommandHandler:
             why = f"it was started with {FAULT_INJECTION}=false"
             down = self._command_hint("down")
             up = self._command_hint("up")
-            hint = f"{down}, then {up} -X {FAULT_INJECTION}=true"
+            hint = f"{down} && {up} -X {FAULT_INJECTION}=true"
             raise UsageError("disk faults are disabled in this cluster", why, hint)
 
     def _start_failure_response(self, failed: StartFailed) -> c.Refused:

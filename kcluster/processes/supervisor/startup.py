@@ -22,6 +22,7 @@ from pathlib import Path
 import msgspec
 
 from kcluster.basics import extras
+from kcluster.basics.command_hints import program_name, runnable
 from kcluster.basics.limits import DEFAULT_BROKERS
 from kcluster.basics.process_ids import SUPERVISOR, process_name
 from kcluster.config.principal_settings import stored_setting_warnings
@@ -385,6 +386,7 @@ async def _supervise(
         log = open_process_log(workdir.log_path(SUPERVISOR))
         os.dup2(log, 2)
         os.close(log)
+        program_name()  # The path in the notes of the start is relative to the user's directory.
         os.chdir(workdir.directory)
         await spawner.connect_to_zygote(workdir.log_path(SUPERVISOR))
         supervisor = Supervisor(workdir, spawner, loop)
@@ -447,7 +449,9 @@ def _notes_after_start(workdir: Workdir) -> list[str]:
         guide = "docs/guides/like-kafka.md in kcluster's repository"
         notes.append(f"like Kafka {cluster.like_kafka}: see {guide}")
     if cluster.security.text:
-        notes.append(f"security: {cluster.security.text}; for clients: kcluster env --help")
+        notes.append(
+            f"security: {cluster.security.text}; for clients: {runnable('kcluster env --help')}"
+        )
     notes += describe_remote_access(cluster)
     return [*notes, *stored_setting_warnings(cluster.options), *workdir.notes]
 

@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final
 
 from kcluster.basics import clock
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import broker_names, format_duration
 from kcluster.cluster.operations.kill import KillPlan, KillResult, update_error
@@ -94,7 +95,7 @@ class KillCheck:
             load = self._create_load()
         except NoSubstituteTopic as error:
             plan = replace(LOAD, topic=OTHER_TOPICS[0])
-            self._on_note(f"{error.what}: {error.why}; try: {error.hint}")
+            self._on_note(f"{error.what}: {error.why}; try: {runnable(error.hint)}")
             return kill(), make_empty_report(plan, self._task.cluster, reason=error.what)
         self._load = load
         self._read_outlook()
@@ -228,7 +229,7 @@ class KillCheck:
         steps = format_steps(steps_for_processes(self._snapshot, self._outlook.down))
         self._on_note(
             f"nothing will bring back enough replicas of {names}, so the check does not wait for"
-            f" them; to bring them back: {steps or 'kcluster repair'}"
+            f" them; to bring them back: {runnable(steps or 'kcluster repair')}"
         )
 
     def _note_down_brokers(self) -> None:

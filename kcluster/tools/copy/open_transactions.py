@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from kcluster.basics.command_hints import shell_quote
+from kcluster.basics.command_hints import runnable, shell_quote
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client.admin import Admin
 from kcluster.client_core.transaction_operations import open_transactions
@@ -52,5 +52,5 @@ def describe_open_transactions(
         if is_held_back:
             text += "; committed records behind it are not copied"
             command = side.command_hint(f"transaction describe {shell_quote(argument)}")
-            hint += f"; {command} says how to end it" if command else ""
+            hint += f"; {runnable(command)} says how to end it" if command else ""
         yield CopyProblem(str(tp), text, hint)

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Final, Self
 
 from kcluster.basics import clock
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import join_truncated, pluralize, printable, similar_names
 from kcluster.client.admin import connect_admin
@@ -286,7 +287,7 @@ class ClusterCopy:
         if names := groups.find_share_groups(self._source, set(self._topic_names)):
             text = (
                 f"not copied: {join_truncated(names, NAMED_MAX)}. In the target they begin at the"
-                " end, unless `kcluster group reset --share` gives them a start"
+                f" end, unless `{runnable('kcluster group reset --share')}` gives them a start"
             )
             self._add_plan_note("share groups", text)
 
@@ -487,7 +488,7 @@ class ClusterCopy:
             elif words := final_alter_cli_args(plan):
                 text = "it differs, so the target keeps it without retention and compaction"
                 hint = self._to.command_hint(f"topic alter {plan.name} {shlex.join(words)}")
-                hint = hint and f"if its old records may be deleted: {hint}"
+                hint = hint and f"if its old records may be deleted: {runnable(hint)}"
                 self._result.notes.append(CopyProblem(plan.name, text, hint))
 
     def _write_acls(self) -> None:
@@ -503,7 +504,7 @@ class ClusterCopy:
         hint = problem.hint
         command = self._to.command_hint(f"topic delete {problem.tp.topic}")
         if command and problem.suggests_deletion:
-            hint = f"{hint}: {command}"
+            hint = f"{hint}: {runnable(command)}"
         return CopyProblem(str(problem.tp), problem.text, hint)
 
     def _notify_watcher(self, problem: CopyProblem) -> None:

@@ -29,7 +29,7 @@ from pathlib import Path
 from typing import IO, Final
 
 from kcluster.basics import interpreter
-from kcluster.basics.command_hints import make_hints_runnable, variables_for_cluster
+from kcluster.basics.command_hints import runnable, variables_for_cluster
 from kcluster.tools.chaos.load.status_files import list_loads
 from kcluster.tools.learn.conditions import CommandExited, CommandOutput, command_starts_with
 
@@ -136,7 +136,7 @@ class CommandRunner:
             if command_starts_with(rest, HOLD):
                 return shlex.join([sys.executable, "-m", *self._module_and_arguments(rest)])
             rest = _expand_variables(rest, [sys.executable, "-m", BILLING])
-            return f"{numbers}{bar}{make_hints_runnable(f'kcluster {rest}')}"
+            return f"{numbers}{bar}{runnable(f'kcluster {rest}')}"
         process = self._newest_process(kill[2])
         return f"kill -{kill[1]} {process.pid if process is not None else 'PID'}"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kcluster.basics.command_hints import make_hints_runnable, shell_quote
+from kcluster.basics.command_hints import runnable, shell_quote
 from kcluster.basics.partitions import OFFSETS_TOPIC
 from kcluster.basics.wording import pluralize
 from kcluster.observe.local_time import format_local_time
@@ -50,7 +50,7 @@ def history_rows(history: GroupHistory, width: int) -> list[Line]:
     lines += [line for entry in reversed(newest) for line in entry_lines(entry)]
     rows = [row for line in lines for row in _wrap_with_time(line, width)]
     if earlier := len(history.entries) - len(newest):
-        command = make_hints_runnable(f"kcluster why {shell_quote(f'group:{history.group}')}")
+        command = runnable(f"kcluster why {shell_quote(f'group:{history.group}')}")
         note = f"{pluralize(earlier, 'earlier change')}: {command}"
     elif not history.is_whole:
         note = f"the stored events begin at {format_local_time(history.journal_begins_ms)}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
 
-from kcluster.basics.command_hints import make_hints_runnable
+from kcluster.basics.command_hints import runnable
 from kcluster.observe.readers import Reader, groupless_readers
 from kcluster.tui import keys
 from kcluster.tui.groups import actions
@@ -118,7 +118,7 @@ class Groups(GroupPageBase[WatchedGroup]):
         elif self.watch.is_known and self.view.is_external:
             self.nothing = "no groups that this user may see"
         elif self.watch.is_known:
-            command = make_hints_runnable("kcluster consume TOPIC -g GROUP")
+            command = runnable("kcluster consume TOPIC -g GROUP")
             self.nothing = f"no groups yet; to create one: {command}"
         else:
             self.nothing = "asking the brokers"

@@ -13,7 +13,7 @@ from itertools import takewhile
 from pathlib import Path
 from typing import ClassVar, Final
 
-from kcluster.basics.command_hints import make_hints_runnable
+from kcluster.basics.command_hints import runnable
 from kcluster.client.admin import GROUPS_MS
 from kcluster.client_core.results import Group
 from kcluster.errors import UsageError
@@ -314,7 +314,7 @@ class Learn(ListPage[ValidatedLesson]):
         try:
             self._preparing = self.course.begin_lesson(name)
         except UsageError as error:
-            hint = error.hint and f"; try: {make_hints_runnable(error.hint)}"
+            hint = error.hint and f"; try: {runnable(error.hint)}"
             self.view.show_note(f"{error.what}{hint}", "bad")
             return
         before = self._commands

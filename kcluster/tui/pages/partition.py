@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.command_hints import make_hints_runnable
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.partitions import TopicPartition
 from kcluster.observe.held_back_texts import describe_command_hint, held_back_text
 from kcluster.observe.partition_history import PartitionHistory
@@ -170,7 +170,7 @@ class PartitionPage(ScrollPage):
         if held_back is None or self.view.snapshot is None:
             return []
         text = held_back_text(held_back, name, self.view.snapshot.at_ms)
-        hint = clean(f" try: {make_hints_runnable(describe_command_hint(held_back, name))}")
+        hint = clean(f" try: {runnable(describe_command_hint(held_back, name))}")
         return [*paragraph(clean(text), width, "warn"), ((hint, "warn"),)]
 
     def _segment_lines(self, replica: ReplicaStatus) -> list[Line]:

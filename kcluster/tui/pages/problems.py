@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcluster.basics.command_hints import make_hints_runnable
+from kcluster.basics.command_hints import runnable
 from kcluster.observe.diagnosis.availability import describe_availability
 from kcluster.observe.diagnosis.problems import Kind
 from kcluster.observe.diagnosis.steps import Action
@@ -31,7 +31,7 @@ class Problems(ScrollPage):
         for number, step in enumerate(view.steps, 1):
             entries.append((f"step {number}", describe_step(step)))
             if step.action is Action.ABORT:
-                entries.append(("", make_hints_runnable(step.command_line(f" -c {view.name}"))))
+                entries.append(("", runnable(step.command_line(f" -c {view.name}"))))
         lines: list[Line] = []
         for label, text in entries:
             texts = wrap_lines(clean(text), width - LABEL)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from kcluster.basics.command_hints import make_hints_runnable
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.observe.snapshot import PartitionStatus
@@ -223,7 +223,7 @@ def copy_record(host: PageHost, topic: str, row: RecordRow) -> None:
     text = format_json_line(ConsumerRecord(tp, row.record), row.decoded).decode().rstrip("\n")
     if len(text) > CLIPBOARD_MAX:
         command = f"kcluster consume {topic} -p {tp.partition} --from {row.offset} -n 1 -o jsonl"
-        note = make_hints_runnable(f"too large for the clipboard; try: {command}")
+        note = f"too large for the clipboard; try: {runnable(command)}"
         host.view.show_note(note, "warn")
         return
     host.copy_to_clipboard(text)

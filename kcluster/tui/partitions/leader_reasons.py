@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcluster.basics.command_hints import make_hints_runnable
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.partitions import NO_LEADER
 from kcluster.basics.wording import pluralize
 from kcluster.observe.local_time import format_local_time
@@ -75,9 +75,7 @@ def history_lines(history: PartitionHistory | None, width: int) -> list[Line]:
     rows = [row for change in reversed(newest) for row in _wrap_change(change, width)]
     if earlier := len(history.changes) - len(newest):
         name = clean(f"{history.topic}-{history.partition}")
-        text = (
-            f"{pluralize(earlier, 'earlier change')}: {make_hints_runnable(f'kcluster why {name}')}"
-        )
+        text = f"{pluralize(earlier, 'earlier change')}: {runnable(f'kcluster why {name}')}"
         return [*rows, ((f" {text}", "dim"),)]
     if not history.is_whole:
         begins = format_local_time(history.journal_begins_ms)
