@@ -91,7 +91,7 @@ def not_text_error(file_name: str, line: int, encoding: str, advice: str) -> Inv
     """Return the error for a line that cannot be decoded. It shows nothing of the line, which may
     contain a password."""
     what = f"{file_name}: line {line} is not {encoding.removesuffix('-sig').upper()} text"
-    cause = "it has a zero byte or an invalid byte, as binary data and other encodings do"
+    cause = "it has a zero or an invalid byte, as binary or compressed data and other encodings do"
     return InvalidInput(what, f"{cause}; {advice}")
 
 

@@ -23,7 +23,7 @@ Lines = list[tuple[int, bytes]]
 """Lines that have arrived together, each after its number."""
 
 USE_WHOLE = "--whole writes all of it unchanged as one record"
-USE_ENCODING = "--encoding names another encoding, such as windows-1252 or utf-16-le"
+USE_ENCODING = "--encoding names another encoding, such as windows-1252, utf-16-le or utf-16-be"
 USE_BINARY = "--encoding binary writes the lines unchanged"
 
 TEXT_BYTES = b"\t\n\f\r\x1b" + bytes(range(0x20, 0x7F)) + bytes(range(0x80, 0x100))

@@ -159,7 +159,7 @@ def parse_bootstrap(text: str) -> list[tuple[str, int]]:
             raise InvalidInput(
                 f"{item.strip()!r} is not an address",
                 "bootstrap addresses have the form host:port, and are separated by commas",
-                "--bootstrap 127.0.0.1:19092",
+                "--bootstrap HOST:PORT",
             )
         addresses.append((host.strip("[]"), int(port)))
     return addresses

@@ -38,7 +38,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         ("elect-leaders orders", 3, "there is no cluster dev"),
         ("topic offsets orders", 3, "there is no cluster dev"),
         ("topic offsets orders --at end", 2, "try: kcluster topic offsets orders --at @-5m"),
-        ("topic ls -b here", 2, "try: kcluster topic ls -b 127.0.0.1:19092"),
+        ("topic ls -b here", 2, "try: kcluster topic ls -b HOST:PORT"),
         ("topic trim orders", 2, "--before"),
         ("topic trim orders --before start", 2, "try: kcluster topic trim --help"),
         ("topic trim orders --before whenever", 2, "is not a position"),
