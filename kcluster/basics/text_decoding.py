@@ -72,7 +72,9 @@ class TextDecoder:
         if self._decoder is None:
             self._start += chunk
             # A short first line must not wait for more input. No byte-order mark has a newline.
-            if len(self._start) < _DETECTED_BYTES and b"\n" not in chunk and not is_last:
+            may_be_wide = not self.encoding and b"\0" in self._start
+            is_short_line = b"\n" in chunk and not may_be_wide
+            if len(self._start) < _DETECTED_BYTES and not (is_short_line or is_last):
                 return ""
             chunk = self._start
             self._start = b""

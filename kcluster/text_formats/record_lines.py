@@ -63,8 +63,12 @@ class LineReader:
             lines = self._decode_and_split(self._decoder, chunk, is_last=is_last)
         self._count += len(lines)
         if self._decoder is not None and self._decoder.has_failed:
+            line = self._count + 1
+            if not self._count and b"\n" not in chunk:
+                # The lines seem to end with CR. That is too uncertain to return them as records.
+                line += self._rest.count(b"\r")
             encoding = self._decoder.encoding
-            self.problem = not_text_error(self._file_name, self._count + 1, encoding, self._advice)
+            self.problem = not_text_error(self._file_name, line, encoding, self._advice)
         elif len(self._rest) > LINE_BYTES_MAX:
             self.problem = InvalidInput(
                 f"line {self._count + 1} is longer than {LINE_BYTES_MAX >> 20} MiB",
@@ -78,7 +82,7 @@ class LineReader:
         content = decoder.decode(chunk, is_last=is_last).encode()
         is_overlong = len(self._rest) + len(content) > LINE_BYTES_MAX
         has_no_lf = not self._count and b"\n" not in content
-        if has_no_lf and (is_last or decoder.has_failed or is_overlong):
+        if has_no_lf and (is_last or is_overlong) and not decoder.has_failed:
             self._ends_with_cr = True
             content = bytes(self._rest) + content
             self._rest.clear()

@@ -66,6 +66,19 @@ def test_only_json_needs_no_byte_order_mark(encoding: str) -> None:
     assert reader.problem is not None
 
 
+def test_json_whose_first_line_is_one_character_is_detected_in_any_chunks() -> None:
+    content = "1\n2\n".encode("utf-16-le")
+    for chunk_size in range(1, len(content)):
+        assert feed(reader_for(is_json=True), content, chunk_size) == [b"1", b"2"]
+
+
+@pytest.mark.parametrize(("content", "line"), [(b"a\rb\xe9c\nd\n", 1), (b"a\rb\rM\x9fller\r", 3)])
+def test_a_cr_before_an_invalid_byte_ends_no_record(content: bytes, line: int) -> None:
+    reader = reader_for()
+    assert feed(reader, content) == []
+    assert f"line {line} " in reader.problem.what
+
+
 @pytest.mark.parametrize("is_json", [False, True])
 @pytest.mark.parametrize("first", [b"\n", b"1\n", b"1\r\n", "\ufeff\n".encode("utf-16-le")])
 def test_no_complete_line_waits_for_more_input(first: bytes, is_json: bool) -> None:
@@ -76,7 +89,6 @@ def test_no_complete_line_waits_for_more_input(first: bytes, is_json: bool) -> N
     ("content", "encoding", "before", "name"),
     [
         (b"a\nb\nM\xfcller\nc\n", "auto", [b"a", b"b"], "UTF-8"),
-        (b"a\rb\rM\x9fller\rc\r", "auto", [b"a", b"b"], "UTF-8"),
         (b"a\nb\xc3", "auto", [b"a"], "UTF-8"),
         (b"a\0b\0\n", "auto", [], "UTF-8"),
         (b"\0\0\0\0\x01\x02a\n", "auto", [], "UTF-8"),

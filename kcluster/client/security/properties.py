@@ -123,6 +123,8 @@ def parse_properties(content: bytes, file_name: str) -> dict[str, str]:
     try:
         text = decode_text(content, file_name)
     except InvalidInput:
+        if b"\0" in content:
+            raise
         # Editors save these files in Unicode, and Java in ISO 8859-1. With letters beyond ASCII, a
         # file is hardly ever valid in both.
         text = decode_text(content, file_name, encoding="latin-1")

@@ -38,12 +38,12 @@ class SubscriberIndex:
         # Members with the same change, such as those with the same pattern, are updated together.
         changes: defaultdict[tuple[TopicNames, TopicNames], set[str]] = defaultdict(set)
         for member in {**self._subscriptions, **subscriptions}:
-            old_names = self._subscriptions.get(member, ())
+            previous_names = self._subscriptions.get(member, ())
             new_names = subscriptions.get(member, ())
-            if old_names is not new_names and old_names != new_names:
-                changes[old_names, new_names].add(member)
-        for (old_names, new_names), members in changes.items():
-            self._change_subscription(members, set(old_names), set(new_names))
+            if previous_names is not new_names and previous_names != new_names:
+                changes[previous_names, new_names].add(member)
+        for (previous_names, new_names), members in changes.items():
+            self._change_subscription(members, set(previous_names), set(new_names))
         self._subscriptions = dict(subscriptions)
         return self._subscribers
 
@@ -56,12 +56,12 @@ class SubscriberIndex:
         return {TopicId(topics[name].id): by_name[name] for name in by_name if name in topics}
 
     def _change_subscription(
-        self, members: Set[str], old_names: Set[str], new_names: Set[str]
+        self, members: Set[str], previous_names: Set[str], new_names: Set[str]
     ) -> None:
         subscribers = self._subscribers
-        for name in new_names - old_names:
+        for name in new_names - previous_names:
             subscribers[name].update(members)
-        for name in old_names - new_names:
+        for name in previous_names - new_names:
             subscribers[name].difference_update(members)
             if not subscribers[name]:
                 del subscribers[name]

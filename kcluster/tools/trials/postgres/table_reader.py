@@ -309,17 +309,17 @@ class TableReader:
         copies give their rows with the columns that the table has now."""
         origin_columns = origin.columns if origin else []
         if origin and origin.oid == relation.oid:
-            old_names = {column.number: column.name for column in origin_columns}
+            origin_names = {column.number: column.name for column in origin_columns}
         else:
             names = {column.name for column in origin_columns}
-            old_names = {c.number: c.name for c in relation.columns if c.name in names}
+            origin_names = {c.number: c.name for c in relation.columns if c.name in names}
         compared = []
         initial_compared = []
         initial_shown = []
         for column in relation.columns:
             name = quote_name(column.name)
-            if origin is None or column.number in old_names:
-                initial_shown.append(quote_name(old_names.get(column.number, column.name)))
+            if origin is None or column.number in origin_names:
+                initial_shown.append(quote_name(origin_names.get(column.number, column.name)))
                 initial_compared.append(initial_shown[-1])
                 compared.append(name)
                 continue
