@@ -83,7 +83,6 @@ EXCEPTIONS = {
         ("cli/commands/sim.py", "replay: {trial"),
         ("cli/commands/sim.py", "replay: {shrunk"),
         ("cli/commands/sim.py", "replay: {failure"),
-        ("tools/chaos/kill_under_load.py", "to add one"),
         ("tools/chaos/reports/wording.py", "kcluster's own load"),
         ("tools/trials/printing/report_formats.py", "report.hint"),
         ("tools/trials/runs/failed_start.py", "that kcluster env prints"),

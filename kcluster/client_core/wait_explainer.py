@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
-from kcluster.basics.wording import broker_names, pluralize
+from kcluster.basics.wording import broker_names, pluralize, state_phrase
 from kcluster.client_core.exchange import BrokerExchange, PendingRequest
 from kcluster.client_core.retry_waits import OngoingRetry, Subject
 from kcluster.errors import ErrorCode
@@ -82,7 +82,7 @@ class WaitExplainer:
         producer ids all need it."""
         reason = self._reason_after(CONTROLLER_DOWN_MS, now_ms)
         if reason is not None and (state := self._exchange.controller_state()):
-            return f"{reason}; the coordinator is {state}"
+            return f"{reason}; the coordinator {state_phrase(state)}"
         return self._reason_after(EXPLAIN_AFTER_MS, now_ms)
 
     def _reason_after(self, wait_ms: int, now_ms: int) -> str | None:

@@ -204,7 +204,7 @@ def test_a_coordinator_that_is_down_is_named_within_two_seconds() -> None:
     assert brokers.run(3_000) == {}, "nothing waits yet"
     creation = admin.start(operations.create_topic("t"), 3_000)
     assert brokers.run(9_000) == {
-        "broker 1 has not responded to CreateTopics; the coordinator is killed": 4_000
+        "broker 1 has not responded to CreateTopics; the coordinator was killed": 4_000
     }
     assert not creation.is_done
 

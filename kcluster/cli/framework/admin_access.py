@@ -188,8 +188,10 @@ def to_usage_error(what: str, error: ApiError, hint: str) -> UsageError:
     """Return the error with which a command exits when the cluster has refused a request. `what`
     says what failed."""
     if error.code is ErrorCode.SECURITY_DISABLED:
-        hint = "kcluster up --acls" if is_local_cluster() else ""
-    elif error.code.name.endswith("AUTHORIZATION_FAILED") and is_local_cluster():
+        if not is_local_cluster():
+            return UsageError(what, error.with_code)
+        return UsageError(what, error.with_code, "kcluster up --acls").suggesting_start()
+    if error.code.name.endswith("AUTHORIZATION_FAILED") and is_local_cluster():
         hint = "kcluster acl ls"  # The owner of a local cluster may read the ACLs.
     kind = NotFound if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else UsageError
     return kind(what, error.with_code, hint)

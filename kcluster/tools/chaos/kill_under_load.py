@@ -222,7 +222,7 @@ class KillCheck:
         ids = ",".join(map(str, brokers))
         command = f"kcluster reassign {self._topic}-0 --to {ids} --replicas {len(brokers)} --wait"
         names = broker_names(self._victims)
-        return f"topic {self._topic} has no replica on {names}; to add one: {command}"
+        return f"topic {self._topic} has no replica on {names}; to add one: {runnable(command)}"
 
     def _note_unwritable_partitions(self) -> None:
         names = partition_names(self._outlook.unwritable)

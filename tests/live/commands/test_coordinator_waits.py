@@ -36,7 +36,7 @@ def test_the_hint_after_a_timeout_brings_the_coordinator_back(live_home: object)
         failed = kcluster("topic", "create", "orders", "-c", cluster.name)
         *_, why, hint = failed.stderr.splitlines()
         assert failed.returncode == 1
-        assert why.endswith("; the coordinator is killed")
+        assert why.endswith("; the coordinator was killed")
         words = shlex.split(hint)
         assert kcluster(*words[words.index("start-broker") :]).returncode == 0
         assert kcluster("topic", "create", "orders", "-c", cluster.name).returncode == 0
