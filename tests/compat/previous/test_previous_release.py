@@ -40,7 +40,7 @@ COMMANDS = {
     "exactly_once": PYTEST,
     "go": "go test -trimpath -count=1 ./...",
     "java": MAVEN_TEST,
-    "node": "npm install --ignore-scripts && npm test",
+    "node": "cd billing && npm install --ignore-scripts && npm test",
     "orders": f"kcluster run -- sh -c 'python orders.py {BOOTSTRAP}'",
     "page_views": (
         f"kcluster run -- sh -ec 'python producer.py {BOOTSTRAP} --count 1000;"
