@@ -21,6 +21,8 @@ docs/guides/python-client.md in kcluster's repository. The files:
     producer_base, consumer_base,             the base classes that a client for threads shares with
     admin_base, share_consumer_base           the one for asyncio
     consumer_machines                         the state machines of one consumer
+    ending                                    tells whether an exception ends a client
+    open_producers                            delivers records at the end of the program
     transactions                              the transactions of both kinds of producers
     argument_checks                           validates and converts the arguments of public methods
     number_checks                             checks the ranges of times and counts

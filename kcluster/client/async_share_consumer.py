@@ -38,6 +38,7 @@ class AsyncShareConsumer(AsyncShareConsumerMethods):
             records = await self._run(self._poll(CallTimeout(None), 1, for_loop=True))
             while records:
                 yield records[0]
+                await self._let_loop_run()
                 records = self._acknowledge_and_take_next()
 
     async def close(self) -> None:

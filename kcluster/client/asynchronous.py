@@ -24,7 +24,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import AsyncIterator, Callable
-from typing import Any, TypeVar, cast
+from typing import Any, Final, TypeVar, cast
 
 from kcluster.basics import clock
 from kcluster.client.consumer_base import LOOP_RECORDS, POLL_MS
@@ -40,6 +40,7 @@ from kcluster.client.runners.interrupts import (
     end_interrupt_deferral,
     mark_interrupt_shielded,
 )
+from kcluster.client.runners.runner import Waiting
 from kcluster.client.transactions import AsyncTransaction, init_transactions, send_offsets
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import ANY, Operation
@@ -56,6 +57,10 @@ from kcluster.wire.codec.message import Message
 
 T = TypeVar("T")
 
+_UNFINISHED: Final[set[AsyncProducer]] = set()
+"""The producers that have records to deliver. They have to outlive their event loop, so that they
+can deliver at the end of the program."""
+
 
 class AsyncProducer(AsyncProducerMethods):
     """`kcluster.client.Producer` for asyncio: the same arguments, and methods to be awaited."""
@@ -69,20 +74,41 @@ class AsyncProducer(AsyncProducerMethods):
             raise
         return self
 
-    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+    async def __aexit__(
+        self, _kind: object, exception: BaseException | None, _traceback: object
+    ) -> None:
+        self._ending.end_block(exception)
         try:
-            if kind is None:
+            if self._delivers_at_end and self._ending.is_normal:
                 await self._deliver()
+            elif self._delivers_at_end:
+                with self._logging_losses():
+                    await self._run(self._deliver_during_exception())
         finally:
-            self.close()
+            self._dropping_at_close().close()
 
     @defers_interrupts
     def close(self) -> None:
-        """Close the connections. Records that are not acknowledged are dropped, and the logger
-        `kcluster` says so. This takes no timeout: call `await flush()` first to deliver them."""
-        self._close_and_note_losses(
-            "call `await flush()` first, or end an `async with` block normally"
-        )
+        """Deliver all records, and close the connections, as `Producer.close` does.
+
+        This method is not awaited, so it blocks the event loop while it delivers. To avoid that,
+        use `async with`, or call `await flush()` first."""
+        if self._is_forked_copy:
+            return  # The parent of a forked process sends the records of its producer.
+        try:
+            if self._delivers_at_end and self._ending.is_normal:
+                self._run_blocking(self._deliver_rest(CLOSE_S, clock.monotonic()))
+            elif self._delivers_at_end:
+                with self._logging_losses():
+                    self._run_blocking(self._deliver_during_exception())
+        finally:
+            self._delivers_at_end = False
+            _UNFINISHED.discard(self)
+            self._close()
+
+    def _run_at_exit(self, generator: Waiting[None]) -> None:
+        if not self._loop.is_running():  # Otherwise another thread is using the connections.
+            self._run_blocking(generator)
 
     async def _deliver(self) -> None:
         """Call `flush`, and deliver what it leaves, even if a program's override of it fails."""
@@ -117,7 +143,8 @@ class AsyncProducer(AsyncProducerMethods):
         timestamp_ms: int | None = None,
         on_delivery: Callable[[Delivery], None] | None = None,
     ) -> Delivery:
-        """Add a record to the buffer, as `Producer.send` does. Waits only when the buffer is full.
+        """Add a record to the buffer, as `Producer.send` does. This waits only when the buffer is
+        full, but it lets the event loop run every few milliseconds.
 
         `await producer.wait(delivery)` waits until the record is acknowledged."""
         topic, value, key, headers, partition, timestamp_ms, on_delivery = convert_record(
@@ -139,11 +166,16 @@ class AsyncProducer(AsyncProducerMethods):
             now_ms=self._now_ms(),
             on_delivery=on_delivery,
         )
+        _UNFINISHED.add(self)
         self._send_soon()
+        # The record is in the buffer by now, so the records of concurrent tasks keep their order.
+        await self._let_loop_run()
         return end_interrupt_deferral(delivery) if HELD else delivery
 
     def _after_io(self) -> None:
         self._run_callbacks()
+        if self._core.is_idle:
+            _UNFINISHED.discard(self)
 
 
 class AsyncConsumer(AsyncConsumerMethods):
@@ -160,9 +192,10 @@ class AsyncConsumer(AsyncConsumerMethods):
         await self._wait_until_connected()
         return self
 
-    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        if kind is not None:
-            self._keep_unprocessed_uncommitted()
+    async def __aexit__(
+        self, _kind: object, exception: BaseException | None, _traceback: object
+    ) -> None:
+        self._ending.end_block(exception)
         await self.close()
 
     async def __aiter__(self) -> AsyncIterator[ConsumerRecord]:
@@ -172,18 +205,23 @@ class AsyncConsumer(AsyncConsumerMethods):
             self._rest = iter(self._looped)
             for consumed in self._rest:
                 yield consumed
+                await self._let_loop_run()
 
     async def read_to_end(self) -> AsyncIterator[ConsumerRecord]:
-        """Yields the records that existed when the partitions were assigned, then ends."""
+        """Yields the records that existed when the partitions were assigned, then ends. See
+        `Consumer.read_to_end`."""
         self._put_back_unread_records()
         while not self.is_at_end:
             self._looped = await self.poll(POLL_MS, max_records=LOOP_RECORDS, stops_at_end=True)
             self._rest = iter(self._looped)
             for consumed in self._rest:
                 yield consumed
+                await self._let_loop_run()
 
     async def close(self) -> None:
-        """Commit what has been processed, leave the group and close the connections."""
+        """Commit what has been processed, leave the group and close the connections. See
+        `Consumer.close`."""
+        self._keep_unprocessed_uncommitted()
         try:
             await self.leave()
         finally:

@@ -56,9 +56,8 @@ class Consumer(ConsumerMethods):
         return self
 
     @defers_interrupts
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        if kind is not None:
-            self._keep_unprocessed_uncommitted()
+    def __exit__(self, _kind: object, exception: BaseException | None, _traceback: object) -> None:
+        self._ending.end_block(exception)
         self.close()
 
     def __iter__(self) -> Iterator[ConsumerRecord]:
@@ -86,14 +85,22 @@ class Consumer(ConsumerMethods):
             self._thread.release()
 
     def read_to_end(self) -> Iterator[ConsumerRecord]:
-        """Yields the records that existed when the partitions were assigned, then ends."""
+        """Yields the records that existed when the partitions were assigned, then ends.
+
+        Without an `isolation_level`, this waits up to 10 s for transactions that were open then.
+        After that time, it raises TimedOut, which names the transaction."""
         return self._iterate_records(stops_at_end=True)
 
     @defers_interrupts
     def close(self) -> None:
-        """Commit what has been processed, leave the group and close the connections."""
+        """Commit what has been processed, leave the group and close the connections.
+
+        During an exception, as in `finally` or at the end of a `with` block, the current record of
+        a loop over this consumer does not count as processed. Without such a loop, no record of the
+        last `poll` does."""
         if self._is_closed or self._is_forked_copy:
             return
+        self._keep_unprocessed_uncommitted()
         try:
             self.leave()
         finally:

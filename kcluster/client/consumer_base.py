@@ -6,14 +6,15 @@ Methods that wait are generators; see `runners/runner.py`. The others use the st
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager
 from typing import Any, Final, TypeVar, cast
 
 from kcluster.basics import clock
 from kcluster.basics.partitions import TopicPartition, partitions_by_topic
+from kcluster.basics.wording import join_truncated
 from kcluster.client.argument_checks import checks_arguments
 from kcluster.client.consumer_machines import (
     ConsumerStateMachines,
@@ -23,6 +24,7 @@ from kcluster.client.consumer_machines import (
     with_group_protocol,
     with_offset_reset,
 )
+from kcluster.client.ending import ClientEnding
 from kcluster.client.notes import note_empty_poll
 from kcluster.client.number_checks import SECONDS_MAX
 from kcluster.client.runners.interrupts import (
@@ -46,7 +48,7 @@ from kcluster.client_core.argument_types import (
     partition_number,
 )
 from kcluster.client_core.classic_membership import MembershipSettings
-from kcluster.client_core.consumer import ConsumerSettings, OffsetSpec
+from kcluster.client_core.consumer import OPEN_TRANSACTION_MS, ConsumerSettings, OffsetSpec
 from kcluster.client_core.consumer_settings import with_isolation_level
 from kcluster.client_core.consumer_types import ConsumerRecord, ReadProgress
 from kcluster.client_core.group_consumer import (
@@ -56,7 +58,14 @@ from kcluster.client_core.group_consumer import (
     PartitionsRevoked,
 )
 from kcluster.client_core.pending_requests import Timeouts
-from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput, TransactionAborted
+from kcluster.errors import (
+    ApiError,
+    ArgumentError,
+    ErrorCode,
+    InvalidInput,
+    TimedOut,
+    TransactionAborted,
+)
 from kcluster.wire.records.batches import BatchHeader, Record
 from kcluster.wire.records.search import RecordSearch
 
@@ -70,6 +79,11 @@ POLL_MS: Final = 500
 
 LOOP_RECORDS: Final = 500
 """How many records a loop over a consumer takes at a time."""
+
+TRANSACTION_NAMES_MS: Final = 2_000
+"""How long the cluster has to tell whose transactions a consumer waits for."""
+
+TRANSACTIONS_NAMED: Final = 3
 
 Callback = Callable[[list[TopicPartition]], None]
 
@@ -109,7 +123,7 @@ class ConsumerBase(ClientRunner):
         on_revoked: Callback | None = None,
         on_lost: Callback | None = None,
         group_protocol: GroupProtocol = "classic",
-        isolation_level: IsolationLevel = "read_uncommitted",
+        isolation_level: IsolationLevel | None = None,
         membership: MembershipSettings | None = None,
         timeouts: Timeouts | None = None,
     ) -> None:
@@ -138,7 +152,10 @@ class ConsumerBase(ClientRunner):
         partitions, and only those that move are revoked. Use the same protocol for all members of a
         group.
 
-        `isolation_level="read_committed"` returns no records of aborted or open transactions."""
+        `isolation_level`: by default, the consumer returns no records of aborted or open
+        transactions, and says when it waits for an open one. "read_committed" differs only in that
+        a partition ends where its first open transaction begins. "read_uncommitted" returns all
+        records."""
         names = normalize_subscription(topics)
         position, settings = with_offset_reset(
             auto_offset_reset, cast("OffsetSpec | None", start), settings
@@ -158,6 +175,7 @@ class ConsumerBase(ClientRunner):
 
         target = ConnectionTarget(bootstrap_servers, cluster, security, user)
         super().__init__(target, make_state_machine, client_id)
+        self._ending = ClientEnding()
         self._subscription = names
         self._reset_position = position if auto_offset_reset else BEGINNING
         self._on_assigned = on_assigned
@@ -178,7 +196,7 @@ class ConsumerBase(ClientRunner):
     def _repr_details(self) -> str:
         return f", topics={self._subscription!r}, group_id={self._core.group_id!r}"
 
-    def _lock_core(self) -> AbstractContextManager[Any]:
+    def _lock_core(self) -> contextlib.AbstractContextManager[Any]:
         """Return the context manager in which a method that does not wait may use the state
         machine."""
         return self._lock
@@ -425,7 +443,8 @@ class ConsumerBase(ClientRunner):
     ) -> Waiting[list[ConsumerRecord]]:
         """Return records as soon as there are any, at most `max_records`. Returns [] after
         `timeout` seconds, or after `timeout_ms`: a number by position is in milliseconds. With
-        `stops_at_end`, it also returns [] as soon as `is_at_end` is true.
+        `stops_at_end`, it also returns [] as soon as `is_at_end` is true, and waits for open
+        transactions as `read_to_end` does.
 
         Raises ApiError when the group refuses this member, and once for each topic or partition
         that cannot be read. The other partitions go on, and `seek` continues after damaged
@@ -457,6 +476,8 @@ class ConsumerBase(ClientRunner):
                 return records
             if (error := core.take_error()) is not None:
                 raise error
+            if stops_at_end and reader.has_waited_too_long_for_end(self._now_ms()):
+                raise (yield from self._open_transaction_error())
             if call_timeout.is_over or (stops_at_end and self.is_at_end):
                 note_empty_poll(timeout_ms)
                 return []
@@ -464,6 +485,32 @@ class ConsumerBase(ClientRunner):
                 group.reset_poll_timer(self._now_ms())
             yield call_timeout.begin_wait_ms()
             yield CALLBACKS
+
+    def _open_transaction_error(self) -> Waiting[TimedOut]:
+        transactions = yield from self._describe_open_transactions()
+        return TimedOut(
+            f"after {OPEN_TRANSACTION_MS // 1000} s, {transactions}",
+            "the records from there on can be read only after a commit or an abort",
+            "the isolation level read_committed to end there, or read_uncommitted for all records",
+        )
+
+    def _describe_open_transactions(self) -> Waiting[str]:
+        """Name the open transactions at which this consumer waits. Returns "" if there is none."""
+        from kcluster.client_core import transaction_operations  # noqa: PLC0415 - rarely needed
+
+        offsets = self._core.reader.held_back_offsets()
+        found = []
+        if offsets:
+            # The user may lack the ACLs, or Kafka may lack the requests.
+            with contextlib.suppress(ApiError):
+                operation = transaction_operations.open_transactions(offsets)
+                found = yield from self._run_operation(operation, TRANSACTION_NAMES_MS)
+        names = {((each.topic, each.partition), each.first_offset): each._name for each in found}
+        texts = [
+            f"{names.get((tp, offset), 'a transaction')} is still open at offset {offset} of {tp}"
+            for tp, offset in sorted(offsets.items())
+        ]
+        return join_truncated(texts, TRANSACTIONS_NAMED)
 
     def _on_interrupted_poll(self, records: list[ConsumerRecord]) -> None:
         """Put back the records of an interrupted `poll`, so that the next `poll` returns them."""
@@ -479,9 +526,10 @@ class ConsumerBase(ClientRunner):
         self._on_interrupted_poll(rest)
 
     def _keep_unprocessed_uncommitted(self) -> None:
-        """Keep `close` from committing the records that the program was processing when an
-        exception left the `with` block: the current record of a loop, or else the records of the
-        last `poll`."""
+        """If an exception ends this consumer, keep `close` from committing the records that the
+        program was processing: the current record of a loop, or else those of the last `poll`."""
+        if self._ending.exception is None:
+            return
         if self._rest:
             self._rest = self._looped[-len(list(self._rest)) - 1 :]
         else:
@@ -611,14 +659,14 @@ class ConsumerBase(ClientRunner):
         self, partitions: Iterable[TopicPartition] | None = None
     ) -> Waiting[dict[TopicPartition, int]]:
         """The end offset of these partitions, or of the assigned ones: one more than the offset of
-        the last record that consumers may read."""
+        the last record, or with "read_committed" the last stable offset."""
         return (yield from self._list_offsets(operations.LATEST, partitions))
 
     def _list_offsets(
         self, timestamp: int, partitions: Iterable[TopicPartition] | None
     ) -> Waiting[dict[TopicPartition, int]]:
         selected_partitions = self.assignment if partitions is None else list(partitions)
-        isolation_level = self._core.reader.settings.isolation_level
+        isolation_level = self._core.reader.settings._level_of_offsets
         operation = operations.offsets(selected_partitions, timestamp, isolation_level)
         offsets = yield from self._run_operation(operation)
         return {tp: result.offset for tp, result in offsets.items()}

@@ -64,10 +64,12 @@ SENDS_PER_STEP: Final = 500
 class Producer(ProducerMethods):
     """Writes records to a cluster.
 
-    Used as a context manager, it calls `flush` at the end, and raises ApiError for the first failed
-    record whose error the program has not read. The records of a user who may write to no topic
-    fail at once, with CLUSTER_AUTHORIZATION_FAILED. When an `on_delivery` callback is interrupted,
-    the callbacks of other records are still called.
+    `close` and the end of a `with` block call `flush`, and raise ApiError for the first failed
+    record whose error the program has not read. A producer that is still open at the end of the
+    program delivers for up to 5 s, and prints on standard error what it could not deliver.
+
+    The records of a user who may write to no topic fail at once, with CLUSTER_AUTHORIZATION_FAILED.
+    When an `on_delivery` callback is interrupted, the callbacks of other records are still called.
 
     docs/reference/clients.md in kcluster's repository compares the defaults with Java's. These
     things differ, too:
@@ -167,27 +169,37 @@ class Producer(ProducerMethods):
         self.close()
 
     @defers_interrupts
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        if self._is_forked_copy or self._is_closed:
-            return  # The program has closed it, or it belongs to the parent of this process.
-        try:
-            if kind is None:
-                self._deliver(self.flush, CLOSE_S)
-        finally:
-            self.close()
+    def __exit__(self, _kind: object, exception: BaseException | None, _traceback: object) -> None:
+        self._ending.end_block(exception)
+        self.close()
 
     @checked_and_shielded
     def close(self, timeout: float | None = None) -> None:
-        """Close the connections. An open transaction is not committed.
+        """Deliver all records, and close the connections. An open transaction is not committed.
 
-        With `timeout`, this first delivers all records, and raises ApiError if a record has failed
-        or is not acknowledged after so many seconds. Without it, records that are not acknowledged
-        are dropped, and the logger `kcluster` says so. It also names an unread failure."""
+        Raises ApiError if a record has failed and no call has reported it, or if a record is not
+        acknowledged after `timeout` seconds, by default 60.
+
+        Without `timeout`, a producer that is closed during an exception raises nothing. It delivers
+        for up to 5 s, or not at all after Ctrl-C, and logs what is missing to the logger
+        `kcluster`. `sys.exit(0)` is a normal end."""
+        if self._is_forked_copy or self._is_closed:
+            return  # The parent of a forked process sends the records of its producer.
         try:
-            if timeout is not None and not (self._is_forked_copy or self._is_closed):
+            if timeout is not None:
                 self._deliver(partial(self.flush, timeout), timeout)
+            elif self._delivers_at_end and self._ending.is_normal:
+                self._deliver(self.flush, CLOSE_S)
+            elif self._delivers_at_end:
+                with self._logging_losses():
+                    self._run(self._deliver_during_exception())
         finally:
-            self._close_and_note_losses("call close(timeout=10), or end a `with` block normally")
+            self._delivers_at_end = False
+            self._close()
+
+    def _run_at_exit(self, generator: Waiting[None]) -> None:
+        self._needs_background = False  # Python 3.12 starts no thread during its shutdown.
+        self._run(generator)
 
     def _deliver(self, flush: Callable[[], object], timeout: float) -> None:
         """Call `flush`, and deliver what it leaves, even if a program's override of it fails."""

@@ -5,8 +5,11 @@ Methods that wait are generators; see `runners/runner.py`.
 
 from __future__ import annotations
 
+import contextlib
+import sys
 import threading
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Iterator
 from random import Random
 from typing import TYPE_CHECKING, Any, Final, Literal, Self, TypeAlias
 
@@ -14,7 +17,9 @@ from kcluster.basics import clock
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import pluralize
 from kcluster.client.argument_checks import INT64_MAX, ArgumentChecker, checks_arguments
+from kcluster.client.ending import ClientEnding
 from kcluster.client.notes import log_note
+from kcluster.client.open_producers import BRIEF_S, deliver_at_exit
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import defers_interrupts, run_user_callbacks
 from kcluster.client.runners.runner import CALLBACKS, CallTimeout, ClientRunner, Deadline, Waiting
@@ -43,7 +48,10 @@ if TYPE_CHECKING:
     from kcluster.client.consumer_base import ConsumerBase
 
 CLOSE_S: Final = 60.0
-"""Default timeout of `flush` and `wait`."""
+"""Default timeout of `flush`, `wait` and `close`."""
+
+CHECK_MS: Final = 20
+"""How often a producer checks at the end of the program whether its cluster has stopped."""
 
 DEFAULTS: Final = ProducerSettings()
 ACKS: Final = {"all": -1, "-1": -1, "1": 1, "0": 0}
@@ -118,8 +126,8 @@ class ProducerBase(ClientRunner):
     """The constructor and the methods that Producer and AsyncProducer share."""
 
     _core: ProducerCore
-    _notes_losses = True
-    """Whether the next `close` logs the records that were not written."""
+    _delivers_at_end = False
+    """Whether this producer has yet to deliver its records when it or the program ends."""
     _aborted_s: float = 0.0
     """The monotonic time at which the last transaction was aborted, or could not begin."""
 
@@ -173,6 +181,8 @@ class ProducerBase(ClientRunner):
         super().__init__(target, make_state_machine, client_id)
         self._sent_offsets: list[tuple[ConsumerBase, dict[TopicPartition, int]]] = []
         """The offsets that the open transaction commits."""
+        self._ending = ClientEnding()
+        self._delivers_at_end = True
 
     def _repr_details(self) -> str:
         with self._lock:
@@ -182,6 +192,7 @@ class ProducerBase(ClientRunner):
         super()._initialize(transport)
         self._calls_back = threading.Lock()
         """The lock that a thread holds while it runs the program's delivery callbacks."""
+        deliver_at_exit(self)
 
     def _run_callbacks(self) -> None:
         """Run the pending delivery callbacks, in one thread at a time, so that the program gets the
@@ -228,22 +239,6 @@ class ProducerBase(ClientRunner):
                     event.is_told = True
                     raise ApiError(event.code, event.message)
 
-    def _deliver_rest(self, timeout: float, began_s: float) -> Waiting[None]:
-        """Deliver what `flush` has left at the end of a producer: an override may have returned
-        early, and callbacks may have sent more records.
-
-        `timeout` counts from the monotonic time `began_s`. Raises ApiError if a record may not have
-        been written."""
-        deadline = Deadline((began_s + timeout - clock.monotonic()) * 1000)
-        while (yield from self._impl_flush(deadline.left_ms / 1000)):
-            if not self._core.unfinished_count():
-                self.raise_failure()
-                return
-            if deadline.is_over:
-                break
-        message = f"some records were not acknowledged within {timeout:g} s"
-        raise ApiError(ErrorCode.REQUEST_TIMED_OUT, message)
-
     def _impl_flush(self, timeout: float = CLOSE_S) -> Waiting[bool]:
         """Send all buffered records, and wait until each is acknowledged or has failed.
 
@@ -281,29 +276,102 @@ class ProducerBase(ClientRunner):
             raise error
         return delivery
 
-    def _close_and_note_losses(self, remedy: str) -> None:
-        """Close the connections, and log the records that this drops, and a failure that the
-        program has not seen. `remedy` says how the program can deliver them."""
-        self._close()
-        # The parent of a forked process sends the records of its producer.
-        if not self._notes_losses or self._is_forked_copy:
-            return
-        self._notes_losses = False
-        call = f"{type(self).__name__}.close()"
-        if dropped := self._core.unfinished_count():
-            log_note(
-                f"{call} has dropped {pluralize(dropped, 'record')} that no broker had acknowledged"
-                f" yet. To deliver such records, {remedy}."
-            )
-        for event in self._core.events:
-            if isinstance(event, FailedBatch) and not event.is_told:
-                log_note(
-                    f"{call} has not raised {event.code.name}, with which records for topic"
-                    f" {event.topic} have failed. To get such errors, call raise_failure() first."
-                )
-                break
+    # --- the end
 
-    def _without_notes(self) -> Self:
-        """Return this producer for kcluster's own code, which reports lost records itself."""
-        self._notes_losses = False
+    def _dropping_at_close(self) -> Self:
+        """Let this producer drop its records in silence when it or the program ends, and return it.
+
+        kcluster's own code often closes a producer while brokers are dead, and reports lost records
+        itself."""
+        self._delivers_at_end = False
         return self
+
+    def _deliver_rest(self, timeout: float, began_s: float) -> Waiting[None]:
+        """Deliver what `flush` has left at the end of a producer: an override may have returned
+        early, and callbacks may have sent more records.
+
+        `timeout` counts from the monotonic time `began_s`. Raises ApiError if a record may not have
+        been written."""
+        deadline = Deadline((began_s + timeout - clock.monotonic()) * 1000)
+        if not (yield from self._deliver_until(deadline)):
+            message = f"some records were not acknowledged within {timeout:g} s"
+            raise ApiError(ErrorCode.REQUEST_TIMED_OUT, message)
+        self.raise_failure()
+
+    def _deliver_until(self, deadline: Deadline) -> Waiting[bool]:
+        """Return whether each record was acknowledged or has failed before the deadline."""
+        while (yield from self._impl_flush(deadline.left_ms / 1000)):
+            if not self._core.unfinished_count():
+                return True
+            if deadline.is_over:
+                break
+        return False
+
+    def _deliver_during_exception(self) -> Waiting[None]:
+        if not self._ending.is_interrupted:
+            yield from self._deliver_until(Deadline(BRIEF_S * 1000))
+
+    @contextlib.contextmanager
+    def _logging_losses(self) -> Iterator[None]:
+        """Log the records that the block has not delivered. An error of the block is not raised,
+        because it would replace the exception during which the producer is closed."""
+        try:
+            with contextlib.suppress(Exception):
+                yield
+        finally:
+            if losses := self._describe_losses():
+                log_note(f"{type(self).__name__} was closed during an exception: {losses}")
+
+    def _deliver_at_exit(self, deadline: Deadline) -> None:
+        """See `open_producers`. The producer stays open for further handlers of `atexit`."""
+        if not self._delivers_at_end or self._is_forked_copy:
+            return
+        try:
+            with contextlib.suppress(Exception):
+                self._run_at_exit(self._deliver_while_cluster_runs(deadline))
+        finally:
+            self._print_losses_of_unclosed()
+
+    def _run_at_exit(self, generator: Waiting[None]) -> None:
+        """Run the generator in this thread, without the help of another thread or an event loop."""
+        raise NotImplementedError
+
+    def _deliver_while_cluster_runs(self, deadline: Deadline) -> Waiting[None]:
+        """Deliver until the deadline, or until the connections to all brokers have failed twice.
+
+        The first failure proves nothing, because the connection may be older than a restart."""
+        exchange = self._core.exchange
+        for _ in range(2):
+            exchange.lost_because.clear()
+            while not exchange.has_lost_all_brokers:
+                step = Deadline(min(deadline.left_ms, CHECK_MS))
+                if deadline.is_over or (yield from self._deliver_until(step)):
+                    return
+
+    def __del__(self) -> None:
+        # A producer that the program has dropped exists until its last record is finished.
+        if self._delivers_at_end and not self._is_forked_copy:
+            self._print_losses_of_unclosed()
+
+    def _print_losses_of_unclosed(self) -> None:
+        """Print the losses on standard error, which no configuration of `logging` can hide."""
+        self._delivers_at_end = False
+        if losses := self._describe_losses():
+            sys.stderr.write(f"kcluster: {type(self).__name__} was not closed: {losses}\n")
+
+    def _describe_losses(self) -> str:
+        """Name the records that are not acknowledged, and the failures that the program has not
+        seen. Returns "" if there are none."""
+        failed = Counter[tuple[str, ErrorCode]]()
+        with self._lock:
+            unfinished = self._core.unfinished_count()
+            for event in self._core.events:
+                if isinstance(event, FailedBatch) and not event.is_told:
+                    failed[event.topic, event.code] += event.count
+        texts = [
+            f"{pluralize(count, 'record')} for topic {topic} failed with {code.name}"
+            for (topic, code), count in failed.items()
+        ]
+        if unfinished:
+            texts.append(f"no broker has acknowledged {pluralize(unfinished, 'record')}")
+        return "; ".join(texts)

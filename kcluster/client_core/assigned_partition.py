@@ -47,6 +47,16 @@ class LeaderEpochHistory:
         self._begins = [(first, epoch) for first, epoch in self._begins if first < offset]
 
 
+@dataclass(frozen=True, slots=True)
+class HeldBack:
+    """A Fetch response without records, because an open transaction holds them back."""
+
+    offset: int
+    """The last stable offset, at which the oldest open transaction begins."""
+    at_ms: int
+    """When the broker has responded. The consumer may have read the response much later."""
+
+
 @dataclass(slots=True, kw_only=True)
 class AssignedPartition:
     tp: TopicPartition
@@ -61,7 +71,11 @@ class AssignedPartition:
     """The offset at which reading began; -1 until it is known."""
     end_offset: int = -1
     """The end of what the consumer could read when `start` was looked up: the high watermark, or
-    the last stable offset with `read_committed`."""
+    the last stable offset if the isolation level is set to `read_committed`."""
+    held_back: HeldBack | None = None
+    """The last Fetch response, if it was held back."""
+    end_due_ms: int | None = None
+    """Until when a program that reads to the end waits for open transactions."""
     epochs: LeaderEpochHistory = field(default_factory=LeaderEpochHistory)
     generation: int = 0
     """A counter that increases with every seek. Responses to earlier requests are ignored."""
@@ -89,6 +103,11 @@ class AssignedPartition:
     def is_suspended(self) -> bool:
         """Whether its records are neither fetched nor returned by `take_records`."""
         return self.is_paused or self.is_withheld
+
+    @property
+    def is_at_end(self) -> bool:
+        """Whether all records up to `end_offset` were fetched, or the partition cannot be read."""
+        return self.is_unreadable or self.position >= self.end_offset >= 0
 
     @property
     def next_list_offsets_timestamp(self) -> int:

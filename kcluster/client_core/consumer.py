@@ -21,7 +21,8 @@ taken yet. The consumer goes through all partitions only after something has cha
 With the isolation level `read_committed`, the leader returns records only up to the first record of
 an open transaction. It also lists the aborted transactions, and the consumer skips their batches.
 Skipped batches and markers have offsets, too, so the position can reach the end of a log without a
-record.
+record. Without a level, the consumer fetches in the same way, but a partition ends at its high
+watermark. So the consumer reaches the end only after the transactions that were open at its start.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ from typing import Final
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.client_core.argument_types import isolation_level_code
-from kcluster.client_core.assigned_partition import AssignedPartition, LeaderEpochHistory
+from kcluster.client_core.assigned_partition import AssignedPartition, HeldBack, LeaderEpochHistory
 from kcluster.client_core.consumer_settings import ConsumerSettings
 from kcluster.client_core.consumer_types import ConsumerRecord, ReadProgress
 from kcluster.client_core.exchange import (
@@ -62,6 +63,9 @@ from kcluster.wire.messages.list_offsets import ListOffsetsPartitionResponse, Li
 from kcluster.wire.records.batches import Record
 
 __all__ = ["ConsumerCore", "ConsumerRecord", "ConsumerSettings", "OffsetSpec", "OffsetSpecType"]
+
+OPEN_TRANSACTION_MS: Final = 10_000
+"""How long a consumer that reads to the end waits for open transactions in a partition."""
 
 REST_MS: Final = 100
 """The longest pause between Fetch requests that do not wait at the broker and find no records."""
@@ -191,6 +195,7 @@ class ConsumerCore:
         state.start = start
         state.position = -1
         state.lookup = {}
+        state.held_back = state.end_due_ms = None
         state.begin_offset = state.start_epoch = -1
         state.epochs.forget_from(0)
         state.generation += 1
@@ -299,8 +304,28 @@ class ConsumerCore:
             or (not self._partitions and self._matching is None)
         ):
             return False
-        readable = (state for state in self._partitions.values() if not state.is_unreadable)
-        return all(state.position >= state.end_offset >= 0 for state in readable)
+        return all(state.is_at_end for state in self._partitions.values())
+
+    def held_back_offsets(self) -> dict[TopicPartition, int]:
+        """Return the first offset of each open transaction for which this consumer waits."""
+        return {
+            tp: state.held_back.offset for tp, state in self._partitions.items() if state.held_back
+        }
+
+    def has_waited_too_long_for_end(self, now_ms: int) -> bool:
+        """Whether only open transactions keep this consumer from its end, OPEN_TRANSACTION_MS after
+        the first call. Once this has returned True, the next call begins a new wait."""
+        unfinished = [state for state in self._partitions.values() if not state.is_at_end]
+        is_overdue = bool(unfinished)
+        for state in unfinished:
+            if state.end_due_ms is None:
+                state.end_due_ms = now_ms + OPEN_TRANSACTION_MS
+            if state.held_back is None or state.held_back.at_ms < state.end_due_ms:
+                is_overdue = False
+        if is_overdue:
+            for state in unfinished:
+                state.end_due_ms = None
+        return is_overdue
 
     def next_deadline(self) -> int | None:
         deadlines = (self._pump_at_ms, self.exchange.next_deadline())
@@ -440,7 +465,7 @@ class ConsumerCore:
             # On the same connection, the response would wait behind the Fetch response.
             second_connection_id(leader) if leader in self._fetching else leader,
             list(timestamps),
-            list_offsets_request(timestamps, isolation_level_code(self.settings.isolation_level)),
+            list_offsets_request(timestamps, isolation_level_code(self.settings._level_of_offsets)),
             LIST_OFFSETS_VERSION,
             on_offsets_listed,
             now_ms=now_ms,
@@ -485,13 +510,15 @@ class ConsumerCore:
             state.tp: (state, state.generation, state.position) for state in states
         }
         self._fetching.add(leader)
+        due_ms = now_ms + wait_ms
 
         def on_fetch_done(response: FetchResponse | None, now_ms: int) -> None:
             self._fetching.discard(leader)
             if response is None:
                 self.exchange.avoid_broker(leader)
             size_bytes = self.buffer.size_bytes
-            self._handle_fetch_response(requested_partitions, response, now_ms)
+            responded_ms = min(now_ms, due_ms)
+            self._handle_fetch_response(requested_partitions, response, responded_ms, now_ms)
             if not wait_ms and self.buffer.size_bytes == size_bytes:
                 self._rests_until_ms[leader] = now_ms + min(REST_MS, self.settings.max_wait_ms)
             self._send_requests_now(now_ms)
@@ -505,7 +532,7 @@ class ConsumerCore:
         ]
         request = fetch_request(
             positions,
-            isolation_level_code(self.settings.isolation_level),
+            isolation_level_code(self.settings._level_of_fetches),
             wait_ms,
             self.settings.min_bytes,
             self.buffer.fetch_bytes_per_broker(len(self.exchange.brokers)),
@@ -526,6 +553,7 @@ class ConsumerCore:
         self,
         requested: dict[TopicPartition, tuple[AssignedPartition, int, int]],
         response: FetchResponse | None,
+        responded_ms: int,
         now_ms: int,
     ) -> None:
         if response is None or response.error_code:
@@ -541,10 +569,10 @@ class ConsumerCore:
                 state, generation, position = requested[tp]
                 # Ignore the response if the position has changed since the request.
                 if (state.generation, state.position) == (generation, position):
-                    self._handle_partition_data(state, data, now_ms)
+                    self._handle_partition_data(state, data, responded_ms, now_ms)
 
     def _handle_partition_data(
-        self, assigned: AssignedPartition, data: PartitionData, now_ms: int
+        self, assigned: AssignedPartition, data: PartitionData, responded_ms: int, now_ms: int
     ) -> None:
         code = ErrorCode(data.error_code)
         if code == ErrorCode.OFFSET_OUT_OF_RANGE:
@@ -566,7 +594,11 @@ class ConsumerCore:
             self.buffer.drop_and_rewind(assigned)
             assigned.on_log_diverged(data.diverging_epoch.epoch, data.diverging_epoch.end_offset)
             self.on_diverged(assigned.tp)
+        elif not data.records and self._is_held_back(assigned, data):
+            held_back = HeldBack(data.last_stable_offset, responded_ms)
+            self._wait_for_transaction(assigned, held_back, now_ms)
         else:
+            assigned.held_back = None
             if self.exchange.waits.open:
                 self.exchange.waits.end(assigned.tp)
             if data.records:
@@ -574,6 +606,27 @@ class ConsumerCore:
                 self._buffer_batches(assigned, data)
             elif data.high_watermark > assigned.position:
                 assigned.passed_over += 1
+
+    def _is_held_back(self, assigned: AssignedPartition, data: PartitionData) -> bool:
+        """Whether the partition has further records, which begin with or follow an open
+        transaction."""
+        is_committed = self.settings._level_of_fetches == "read_committed"
+        return (
+            is_committed and 0 <= data.last_stable_offset <= assigned.position < data.high_watermark
+        )
+
+    def _wait_for_transaction(
+        self, assigned: AssignedPartition, held_back: HeldBack, now_ms: int
+    ) -> None:
+        assigned.held_back = held_back
+        if self.settings.isolation_level is None:
+            why = (
+                f"{assigned.tp} has an open transaction at offset {held_back.offset}; the records"
+                " from there on follow after its commit or abort"
+            )
+            self.exchange.waits.record_failure(assigned.tp, now_ms, why=why)
+        else:
+            self.exchange.waits.end(assigned.tp)  # The program has asked for this wait.
 
     def _buffer_batches(self, assigned: AssignedPartition, data: PartitionData) -> None:
         batches, code = extract_batches(data)

@@ -26,9 +26,10 @@ class ConsumerSettings:
     """Largest size of one partition's records in a response (`max.partition.fetch.bytes`)."""
     buffer_records: int = 10_000
     """A partition is not fetched while this number of its records waits for `poll`."""
-    isolation_level: str = "read_uncommitted"
+    isolation_level: str | None = None
     """`read_committed` returns no records of aborted transactions, and none from the beginning of
-    the oldest open transaction on. `read_uncommitted` returns all (`isolation.level`)."""
+    the oldest open transaction on. `read_uncommitted` returns all (`isolation.level`). None is like
+    `read_committed`, but an open transaction does not count as the end of its partition."""
     buffer_bytes: int = 32 << 20
     """The most memory for the records of all partitions that wait for `poll`. A larger record is
     still read (`queued.max.messages.kbytes` of librdkafka)."""
@@ -43,7 +44,7 @@ class ConsumerSettings:
     Without this, it commits only processed records and what `commit` is given."""
 
     def __post_init__(self) -> None:
-        isolation_level_code(self.isolation_level)
+        isolation_level_code(self._level_of_fetches)
         if self.out_of_range not in OUT_OF_RANGE_PLACES:
             raise InvalidInput(
                 f"out_of_range cannot be {self.out_of_range}",
@@ -51,14 +52,23 @@ class ConsumerSettings:
                 "out_of_range=OffsetSpecType.END",
             )
 
+    @property
+    def _level_of_fetches(self) -> str:
+        return "read_committed" if self.isolation_level is None else self.isolation_level
+
+    @property
+    def _level_of_offsets(self) -> str:
+        """The isolation level of ListOffsets, which decides where a partition ends: at the high
+        watermark, or with `read_committed` at the last stable offset (KIP-98)."""
+        return "read_uncommitted" if self.isolation_level is None else self.isolation_level
+
 
 def with_isolation_level(
-    settings: ConsumerSettings | None, isolation_level: str
+    settings: ConsumerSettings | None, isolation_level: str | None
 ) -> ConsumerSettings:
-    """Return `settings`, or the default settings for None.
-
-    The result has the given isolation level, unless that level is the default."""
+    """Return `settings`, or the default settings for None, with the isolation level if there is
+    one."""
     settings = settings or ConsumerSettings()
-    if isolation_level == "read_uncommitted":
+    if isolation_level is None:
         return settings
     return replace(settings, isolation_level=isolation_level)

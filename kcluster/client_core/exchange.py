@@ -349,7 +349,12 @@ class BrokerExchange(PendingRequests):
         """Whether all brokers of the last Metadata response are unreachable, while there are other
         bootstrap brokers to try."""
         has_others = not set(self._first_brokers) <= set(self.brokers)
-        return has_others and all(id in self.lost_because for id in self.brokers)
+        return has_others and self.has_lost_all_brokers
+
+    @property
+    def has_lost_all_brokers(self) -> bool:
+        """Whether the connection to each known broker has failed since its last response."""
+        return all(id in self.lost_because for id in self.brokers)
 
     def refresh_metadata_soon(self, now_ms: int, pause_ms: int = 0) -> None:
         """Request Metadata after a pause of at least `pause_ms`. The pause grows while Metadata

@@ -451,6 +451,13 @@ class OpenTransaction(msgspec.Struct, frozen=True):
     """None when no transaction coordinator knows that this transaction is open here. It hangs then:
     only `abort_transaction` ends it."""
 
+    @property
+    def _name(self) -> str:
+        """The transaction in words, for a message."""
+        if self.transaction is None:
+            return f"a transaction of producer {self.producer_id}"
+        return f"the transaction of {self.transaction.transactional_id}"
+
 
 ClusterDescription = Cluster
 """The name under which `kcluster.client` exports `Cluster`, because `kcluster.Cluster` exists."""

@@ -97,10 +97,10 @@ class WaitExplainer:
     # --- in words
 
     def _explain_wait(self, subject: Subject, retry: OngoingRetry, now_ms: int) -> str | None:
-        if isinstance(subject, TopicPartition):
-            return self._explain_partition_wait(subject, retry, now_ms)
         if retry.why:
             return retry.why
+        if isinstance(subject, TopicPartition):
+            return self._explain_partition_wait(subject, retry, now_ms)
         if retry.code:
             return WORDS.get(retry.code, "{} is not available: " + retry.code.name).format(subject)
         return f"no broker can be reached: {self._exchange.why_unreachable() or 'none responds'}"

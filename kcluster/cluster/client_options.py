@@ -49,7 +49,7 @@ class ConsumerOptions(ClientOptions, total=False):
     on_revoked: Callback | None
     on_lost: Callback | None
     group_protocol: GroupProtocol
-    isolation_level: IsolationLevel
+    isolation_level: IsolationLevel | None
     membership: client.MembershipSettings | None
 
 

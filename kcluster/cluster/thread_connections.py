@@ -93,9 +93,9 @@ class PerThreadConnections(ProcessConnections):
             security=self._security,
             timeouts=CLIENT_TIMEOUTS,
             allow_auto_create_topics=False,
-        )._without_notes()
+        )._dropping_at_close()
 
-    def new_consumer(self, isolation_level: IsolationLevel) -> Consumer:
+    def new_consumer(self, isolation_level: IsolationLevel | None) -> Consumer:
         """Return a consumer that the caller has to close."""
         return Consumer(
             self._client_target(),

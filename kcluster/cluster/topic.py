@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import heapq
 import itertools
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeAlias, get_args
 
 from kcluster.basics import clock
 from kcluster.basics.forks import ProcessBound
-from kcluster.basics.partitions import TRANSACTIONS_TOPIC, TopicPartition
+from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import pluralize
 from kcluster.client.argument_checks import ArgumentChecker, checks_arguments
 from kcluster.client.notes import log_note
@@ -24,10 +26,11 @@ from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.cluster.process_lookup import find_partition
 from kcluster.cluster.reset import topic_exists_error
-from kcluster.cluster.user_warnings import warn_caller
-from kcluster.errors import ApiError, ErrorCode, InvalidInput, check_choice
+from kcluster.cluster.timeout_error import ClusterTimeout
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, TimedOut, check_choice
 
 if TYPE_CHECKING:
+    from kcluster.client.consumer import Consumer
     from kcluster.client_core.deliveries import Delivery
     from kcluster.cluster.connection import ClusterConnection
     from kcluster.core.metadata.records import PartitionChanged
@@ -38,10 +41,6 @@ SEND_S: Final = 30.0
 RECORDS_S: Final = 10.0
 SHOWN_MAX: Final = 5
 """How many records the error of `records` shows."""
-
-MARKERS_S: Final = 0.5
-"""How long `records` waits for the end of a transaction before it warns of its records. Brokers
-write the markers of a transaction only after the producer's commit has returned."""
 
 RecordOrder: TypeAlias = Literal["offset", "timestamp"]
 """The order of the result of `Topic.records`."""
@@ -108,57 +107,77 @@ class Topic(ProcessBound):
         order: RecordOrder | None = None,
         isolation_level: IsolationLevel | None = None,
     ) -> list[ConsumerRecord]:
-        """Return all records of the topic.
+        """Return the committed records of the topic, in the order of each partition.
 
-        `order="offset"` returns one partition after the other, each in the order in which consumers
-        read it. "timestamp" sorts all records by their timestamps, also within a partition. So does
-        the default, but it tells the logger `kcluster` if that has changed a partition's order.
+        The partitions are merged by the timestamps of their records. `order="offset"` returns one
+        partition after the other, and "timestamp" sorts all records, also within a partition.
 
-        With `count`, this waits until there are at least `count` records, and raises ClusterTimeout
-        after `timeout` seconds. Without `count`, the result has what consumers can read now. The
-        default timeout is 10 s, plus the rest of the session of a broker that was killed silently.
-        To assert that no record arrives, call `assert_stays_empty`.
+        With `count`, this waits until there are at least `count` records. With only a `timeout`, it
+        waits that many seconds for the first record, and returns an empty list if none arrives.
+        Otherwise the result has what the topic has now.
 
-        With `isolation_level="read_committed"`, the result has no records of aborted transactions,
-        and each partition ends before its first open transaction, as for `wait_for_records`.
-        "read_uncommitted" returns all records. So does the default, but it emits a UserWarning if
-        "read_committed" would leave out some of them."""
+        Raises ClusterTimeout after `timeout` seconds if there are too few records, or if a
+        partition could not be read to its end. The default timeout is 10 s, plus the rest of the
+        session of a broker that was killed silently.
+
+        Without `count`, this waits up to 10 s for open transactions, and then raises
+        ClusterTimeout. With `isolation_level="read_committed"`, each partition ends before its
+        first open transaction instead. "read_uncommitted" returns all records, also aborted
+        ones."""
         require_count("count", count or 0)
         check_choice("order", order, get_args(RecordOrder), 'order="offset"')
-        has_only_timeout = timeout is not None and not count
+        if count and isolation_level is None:
+            isolation_level = "read_committed"
+        began_s = clock.monotonic()
+        records = self._read(count or 0, timeout, isolation_level)
+        if timeout is not None and not records:
+            left_s = max(0, began_s + timeout - clock.monotonic())
+            self._await_record(left_s, isolation_level)
+            # An empty poll proves nothing, because a partition may have become unavailable.
+            records = self._read(0, None, isolation_level)
+        return _in_order(records, order)
+
+    def _read(
+        self, count: int, timeout: float | None, isolation_level: IsolationLevel | None
+    ) -> list[ConsumerRecord]:
+        """Read each partition to its end, and on until there are `count` records."""
+        connection = self._cluster._connection
         if timeout is None:
-            timeout = RECORDS_S + max(
-                self._cluster._connection.sessions_left_s().values(), default=0
-            )
+            timeout = RECORDS_S + max(connection.sessions_left_s().values(), default=0)
         deadline = clock.monotonic() + timeout
         records: list[ConsumerRecord] = []
-        level = "read_uncommitted" if isolation_level is None else isolation_level
-        with self._cluster._connection.of_thread.new_consumer(level) as consumer:
+        with connection.of_thread.new_consumer(isolation_level) as consumer:
             consumer.assign(self.name, None, OffsetSpec(OffsetSpecType.START))
-            while not consumer.is_at_end or len(records) < (count or 0):
-                records += consumer.poll(POLL_MS, stops_at_end=len(records) >= (count or 0))
+            while not consumer.is_at_end or len(records) < count:
+                try:
+                    records += consumer.poll(POLL_MS, stops_at_end=len(records) >= count)
+                except TimedOut as error:
+                    raise ClusterTimeout(error.what, error.why, error.hint) from None
                 if clock.monotonic() > deadline:
-                    raise self._too_few_records_error(records, count, timeout)
-        if has_only_timeout and not records:
-            log_note(
-                f"records(timeout={timeout:g}) has returned nothing, and does not wait for records"
-                " without a count. Pass count=1 to wait for a record, or call"
-                f" assert_stays_empty(duration={timeout:g}) to assert that none arrives."
-            )
-        uncommitted = self._count_uncommitted(records, timeout) if isolation_level is None else 0
-        if uncommitted:
-            warn_caller(
-                f"records() of topic {self.name} returns {pluralize(uncommitted, 'record')} that "
-                "read_committed consumers do not get, because a transaction is aborted or open. "
-                'Pass isolation_level="read_committed" to leave such records out, or '
-                '"read_uncommitted" to get them without this warning.'
-            )
-        records.sort(key=lambda record: (record.tp, record.offset))
-        if order is None:
-            _note_reordered_partition(records)
-        if order != "offset":
-            records.sort(key=lambda record: record.timestamp)
+                    what = self._describe_missing_records(records, count, consumer)
+                    raise connection.timeout_error(what, timeout)
         return records
+
+    def _describe_missing_records(
+        self, records: list[ConsumerRecord], count: int, consumer: Consumer
+    ) -> str:
+        what = f"topic {self.name} has {pluralize(len(records), 'record')}, not {count}"
+        if len(records) >= count:
+            what = f"topic {self.name} was not read to its end"
+        elif records:
+            what += f"; the last are {[record.value for record in records[-SHOWN_MAX:]]}"
+        if transactions := consumer._run(consumer._describe_open_transactions()):
+            what += f"; {transactions}"
+        return what
+
+    def _await_record(
+        self, duration: float, isolation_level: IsolationLevel | None
+    ) -> list[ConsumerRecord]:
+        """Return the first records of the topic as soon as it has any, or [] after `duration`."""
+        duration_ms = seconds_to_ms("duration", duration)
+        with self._cluster._connection.of_thread.new_consumer(isolation_level) as consumer:
+            consumer.assign(self.name, None, OffsetSpec(OffsetSpecType.START))
+            return consumer.poll(duration_ms)
 
     @checks_arguments
     def assert_stays_empty(
@@ -169,10 +188,7 @@ class Topic(ProcessBound):
 
         With `isolation_level="read_committed"`, only the records that such a consumer gets count.
         Raises ClusterTimeout if the topic cannot be read to its end after that time."""
-        duration_ms = seconds_to_ms("duration", duration)
-        with self._cluster._connection.of_thread.new_consumer(isolation_level) as consumer:
-            consumer.assign(self.name, None, OffsetSpec(OffsetSpecType.START))
-            records = consumer.poll(duration_ms)
+        records = self._await_record(duration, isolation_level)
         if not records:
             # An empty poll proves nothing, because a partition may have been unavailable.
             records = self.records(order="offset", isolation_level=isolation_level)
@@ -191,38 +207,6 @@ class Topic(ProcessBound):
         ends = admin.offsets(partitions)
         stable = admin.offsets(partitions, isolation_level="read_committed")
         return any(stable[tp].offset < end.offset for tp, end in ends.items())
-
-    def _count_uncommitted(self, records: list[ConsumerRecord], timeout: float) -> int:
-        """Read the topic again with read_committed, and return how many of these records are left
-        out. Only such a Fetch learns which transactions were aborted. Returns 0 if the topic
-        cannot be read again within `timeout`."""
-        if not records or TRANSACTIONS_TOPIC not in self._cluster._connection.image().topics:
-            return 0
-        left_out = {(record.tp, record.offset) for record in records}
-        last_offsets = {record.tp: record.offset for record in records}
-        deadline = clock.monotonic() + timeout
-        markers_deadline = clock.monotonic() + MARKERS_S
-        with self._cluster._connection.of_thread.new_consumer("read_committed") as consumer:
-            consumer.assign(self.name, None, OffsetSpec(OffsetSpecType.START))
-            while clock.monotonic() < deadline or consumer.is_at_end:
-                committed = consumer.poll(POLL_MS, stops_at_end=not consumer.is_at_end)
-                left_out -= {(record.tp, record.offset) for record in committed}
-                positions = consumer.positions()
-                has_passed_all = all(positions.get(tp, 0) > at for tp, at in last_offsets.items())
-                is_held_back = consumer.is_at_end and clock.monotonic() > markers_deadline
-                if has_passed_all or is_held_back:
-                    return len(left_out)
-        return 0
-
-    def _too_few_records_error(
-        self, records: list[ConsumerRecord], count: int | None, timeout: float
-    ) -> Exception:
-        what = f"topic {self.name} has {pluralize(len(records), 'record')}, not {count}"
-        if len(records) >= (count or 0):
-            what = f"topic {self.name} was not read to its end"
-        elif records:
-            what += f"; the last are {[record.value for record in records[-SHOWN_MAX:]]}"
-        return self._cluster._connection.timeout_error(what, timeout)
 
     @checks_arguments
     def partition(self, number: int | PartitionLike) -> Partition:
@@ -308,14 +292,12 @@ def get_or_create_topic(
     return Topic(cluster, name, len(topic.partitions))
 
 
-def _note_reordered_partition(records: list[ConsumerRecord]) -> None:
-    """Log a note if sorting by timestamp changes the order within a partition. The records are
-    sorted by partition and offset."""
-    for earlier, later in itertools.pairwise(records):
-        if earlier.tp == later.tp and earlier.timestamp > later.timestamp:
-            log_note(
-                f"records() has changed the order of {later.tp}: offset {later.offset} comes before"
-                f' offset {earlier.offset}, because its timestamp is older. Pass order="offset" for'
-                ' the order that consumers see, or order="timestamp" to sort without this note.'
-            )
-            return
+def _in_order(records: list[ConsumerRecord], order: RecordOrder | None) -> list[ConsumerRecord]:
+    by_offset = sorted(records, key=attrgetter("tp", "offset"))
+    if order == "offset":
+        return by_offset
+    if order == "timestamp":
+        return sorted(by_offset, key=attrgetter("timestamp"))
+    # The merge compares only the next record of each partition, so it keeps their own order.
+    partitions = [list(group) for _, group in itertools.groupby(by_offset, attrgetter("tp"))]
+    return list(heapq.merge(*partitions, key=attrgetter("timestamp")))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
 from collections.abc import Iterator
 
@@ -13,7 +12,6 @@ from confluent_kafka import TopicPartition as OtherPartition
 from kcluster import (
     ApiError,
     ArgumentError,
-    AsyncCluster,
     Cluster,
     ErrorCode,
     InvalidInput,
@@ -41,7 +39,7 @@ def values(records) -> list[bytes]:
 # --- nothing is hidden in silence
 
 
-def test_the_order_by_offset_is_the_one_that_another_client_reads(cluster: Cluster, logged) -> None:
+def test_a_partition_has_the_order_that_another_client_reads(cluster: Cluster, logged) -> None:
     orders = cluster.topic("orders", num_partitions=2)
     now_ms = int(time.time() * 1000)
     orders.send("other", partition=1, timestamp_ms=now_ms - 90)
@@ -55,27 +53,12 @@ def test_the_order_by_offset_is_the_one_that_another_client_reads(cluster: Clust
     other.close()
     assert values(orders.records(order="offset")) == [*read, b"other"]
     assert values(orders.records(order="timestamp")) == [b"other", b"created", b"paid"]
+    assert values(orders.records()) == [b"other", *read]
+    orders.send("later", partition=1, timestamp_ms=now_ms + 1)
+    assert values(orders.records()) == [b"other", *read, b"later"]
     assert logged() == []
-
-    assert values(orders.records()) == [b"other", b"created", b"paid"]
-    [note] = logged()
-    assert "orders-0" in note and 'order="offset"' in note
     with pytest.raises(InvalidInput, match="unknown value for order: time"):
         orders.records(order="time")
-
-
-def test_close_says_how_many_records_it_has_dropped(cluster: Cluster, logged) -> None:
-    orders = cluster.topic("orders")
-    producer = cluster.producer(linger_ms=60_000)
-    producer.wait(producer.send(orders, "stored"))
-    for _ in range(100):
-        producer.send(orders, "dropped")
-    assert "100 records not acknowledged" in repr(producer)
-    producer.close()
-    producer.close()
-    [note] = logged()
-    assert "dropped 100 records" in note and "close(timeout=10)" in note
-    assert values(orders.records()) == [b"stored"]
 
 
 def test_close_with_a_timeout_delivers(cluster: Cluster, logged) -> None:
@@ -117,43 +100,44 @@ def test_the_end_of_a_producer_delivers_what_a_callback_sends(cluster: Cluster, 
     assert logged() == []
 
 
-def test_close_names_a_failure_that_nobody_has_read(cluster: Cluster, logged) -> None:
+def test_close_raises_a_failure_that_nobody_has_read(cluster: Cluster, logged) -> None:
+    orders = cluster.topic("orders", config={"max.message.bytes": 1000})
     producer = cluster.producer()
-    producer.send(cluster.topic("orders", config={"max.message.bytes": 1000}), b"x" * 2000)
+    producer.send(orders, b"x" * 2000)
     assert producer.flush()
+    with pytest.raises(ApiError) as raised:
+        producer.close()
+    assert raised.value.code is ErrorCode.MESSAGE_TOO_LARGE
     producer.close()
-    [note] = logged()
-    assert "MESSAGE_TOO_LARGE" in note and "raise_failure()" in note
+
+    producer = cluster.producer()
+    with pytest.raises(ApiError):
+        producer.wait(producer.send(orders, b"x" * 2000))
+    producer.close()
+    assert logged() == []
 
 
-def test_close_never_commits_a_transaction(cluster: Cluster) -> None:
+def test_the_producers_of_our_own_code_drop_their_records(cluster: Cluster, logged) -> None:
+    orders = cluster.topic("orders")
+    producer = cluster.producer(linger_ms=60_000)._dropping_at_close()
+    producer.send(orders, "dropped")
+    assert "1 record not acknowledged" in repr(producer)
+    producer.close()
+    assert (orders.records(), logged()) == ([], [])
+
+
+@pytest.mark.parametrize("timeout", [None, 30])
+def test_close_never_commits_a_transaction(cluster: Cluster, timeout: int | None) -> None:
     orders = cluster.topic("orders")
     producer = cluster.producer(transactional_id="billing")
     with pytest.raises(Exception, match="is closed"), producer.transaction():
         producer.send(orders, "open")
-        producer.close(timeout=30)
+        producer.close(timeout)
     with cluster.admin() as admin:
         assert [transaction.state for transaction in admin.transactions()] == ["Ongoing"]
         admin.fence_producer("billing")
     assert values(orders.records(isolation_level="read_uncommitted")) == [b"open"]
     assert orders.records(isolation_level="read_committed") == []
-
-
-def test_the_asynchronous_close_names_flush(cluster: Cluster, logged) -> None:
-    async def send_and_close(same: AsyncCluster) -> None:
-        orders = await same.topic("orders", num_partitions=1, replication_factor=1)
-        async with same.producer() as flushed:
-            await flushed.send(orders, {"id": 1})
-        assert logged() == []
-        producer = same.producer()
-        await producer.send(orders, "dropped")
-        assert producer.close() is None
-        assert values(await orders.records()) == [b'{"id":1}']
-
-    with AsyncCluster.of(cluster) as same:
-        asyncio.run(send_and_close(same))
-    [note] = logged()
-    assert "dropped 1 record " in note and "await flush()" in note
 
 
 # --- what we return, we accept

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 import time
 import warnings
 from functools import reduce
@@ -61,57 +62,39 @@ def test_a_wrong_argument_is_refused_before_the_record_is_written(
     assert values(orders) == [b"written"]
 
 
-def test_each_line_that_awaits_records_gets_its_own_warning(cluster: Cluster) -> None:
-    async def read_four_times(same: AsyncCluster) -> None:
-        invoices = await same.topic("invoices")
-        await invoices.records()
-        await invoices.records()
-        await asyncio.gather(invoices.records(), invoices.records())
+def test_each_line_that_awaits_a_method_gets_its_own_warning(cluster: Cluster) -> None:
+    async def evict_four_times(same: AsyncCluster) -> None:
+        await same.evict("missing")
+        await same.evict("missing")
+        await asyncio.gather(same.evict("missing"), same.evict("missing"))
 
-    cluster.topic("invoices")
-    with cluster.producer(transactional_id="billing") as producer, producer.transaction():
-        producer.send("invoices", "open")
-        producer.flush()
-        with AsyncCluster.of(cluster) as same, warnings.catch_warnings(record=True) as caught:
-            warnings.simplefilter("default", UserWarning)
-            asyncio.run(read_four_times(same))
+    with AsyncCluster.of(cluster) as same, warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("default", UserWarning)
+        asyncio.run(evict_four_times(same))
     assert [warning.filename for warning in caught[:2]] == [__file__] * 2
     assert len(caught) == 4
 
 
-def test_aborted_records_are_left_out_or_cause_a_warning(cluster: Cluster) -> None:
-    invoices = cluster.topic("invoices", num_partitions=2)
-    with cluster.producer(transactional_id="billing") as producer:
-        with producer.transaction():
-            producer.send("invoices", "committed", partition=0)
-        assert values(invoices) == [b"committed"]
-        with producer.transaction() as transaction:
-            producer.send("invoices", "aborted", partition=1)
-            producer.flush()
-            transaction.abort()
-    with pytest.warns(UserWarning, match="invoices returns 1 record that") as caught:
-        assert values(invoices) == [b"aborted", b"committed"]
-    assert [warning.filename for warning in caught] == [__file__]
-    assert values(invoices, isolation_level="read_uncommitted") == [b"aborted", b"committed"]
-    assert values(invoices, isolation_level="read_committed") == [b"committed"]
+def test_a_timeout_without_a_count_waits_for_the_first_record(cluster: Cluster) -> None:
+    orders = cluster.topic("orders", num_partitions=3)
+    began = time.monotonic()
+    assert orders.records(timeout=1) == []
+    assert time.monotonic() - began >= 0.99
 
-    async def read_committed(same: AsyncCluster) -> int:
-        topic = await same.topic("invoices")
-        return len(await topic.records(isolation_level="read_committed"))
-
-    with AsyncCluster.of(cluster) as same:
-        assert asyncio.run(read_committed(same)) == 1
+    late = threading.Timer(0.3, orders.send, ["late"])
+    late.start()
+    assert values(orders, timeout=3_600) == [b"late"]
+    late.join()
 
 
-def test_records_of_an_open_transaction_cause_a_warning(cluster: Cluster) -> None:
-    invoices = cluster.topic("invoices")
-    with cluster.producer(transactional_id="billing") as producer, producer.transaction():
-        producer.send("invoices", "open")
-        producer.flush()
-        with pytest.warns(UserWarning, match="aborted or open"):
-            assert values(invoices) == [b"open"]
-        assert values(invoices, isolation_level="read_committed") == []
-    assert values(invoices, count=1, isolation_level="read_committed") == [b"open"]
+def test_a_partition_that_fails_during_the_wait_does_not_count_as_empty(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kcluster.cluster.topic.RECORDS_S", 0.3)
+    orders = cluster.topic("orders", num_partitions=2, replication_factor=1)
+    monkeypatch.setattr(orders, "_await_record", lambda *_: cluster.kill(orders.leader))
+    with pytest.raises(ClusterTimeout, match="not read to its end"):
+        orders.records(timeout=30)
 
 
 def test_an_unknown_isolation_level_is_refused(cluster: Cluster) -> None:

@@ -209,44 +209,29 @@ def test_the_examples_pass(run: Run, pytester: pytest.Pytester, example: str, te
     run(None).assert_outcomes(passed=tests)
 
 
-def test_the_summary_names_dropped_records_and_a_changed_order(
-    run: Run, pytester: pytest.Pytester
-) -> None:
+def test_the_summary_names_dropped_records(run: Run, pytester: pytest.Pytester) -> None:
     pytester.makepyfile(
         """
-        def test_close(kcluster):
-            producer = kcluster.producer(linger_ms=60_000)
-            producer.send(kcluster.topic("orders"), "book")
-            producer.close()
+        import pytest
 
-        def test_order(kcluster):
-            orders = kcluster.topic("orders", num_partitions=1)
-            orders.send("paid", timestamp_ms=2)
-            orders.send("created", timestamp_ms=1)
-            orders.records()
+        def test_close(kcluster):
+            with pytest.raises(KeyboardInterrupt), kcluster.producer(linger_ms=60_000) as producer:
+                producer.send(kcluster.topic("orders"), "book")
+                raise KeyboardInterrupt
         """
     )
     result = run(
         None, "-W", "error::UserWarning", "--log-level", "ERROR", "-o", "kcluster_brokers=1"
     )
-    result.assert_outcomes(passed=2)
+    result.assert_outcomes(passed=1)
     result.stdout.fnmatch_lines(
-        [
-            "*= kcluster =*",
-            "Producer.close() has dropped 1 record *close(timeout=10)*",
-            "  in *::test_close",
-            'records() has changed the order of orders-0*order="offset"*',
-            "  in *::test_order",
-        ]
+        ["*= kcluster =*", "Producer was closed during *1 record", "  in *::test_close"]
     )
 
 
 def test_calls_that_have_not_waited_are_noted(run: Run, pytester: pytest.Pytester) -> None:
     pytester.makepyfile(
         """
-        def test_records(kcluster):
-            assert kcluster.topic("orders").records(timeout=50) == []
-
         def test_harmless(kcluster):
             orders = kcluster.topic("orders")
             with kcluster.consumer(orders) as consumer:
@@ -270,12 +255,10 @@ def test_calls_that_have_not_waited_are_noted(run: Run, pytester: pytest.Pyteste
         """
     )
     result = run(None, "-o", "kcluster_brokers=1")
-    result.assert_outcomes(passed=2, failed=3)
+    result.assert_outcomes(passed=1, failed=3)
     noted = re.findall(r"^(\S+) has returned no", result.stdout.str(), re.MULTILINE)
-    assert noted == ["poll(5.0)", "poll(6.0)", "records(timeout=50)"]
-    result.stdout.fnmatch_lines(
-        ["*after 5 ms*poll(timeout=5).", "*assert_stays_empty(duration=50)*", "*::test_records"]
-    )
+    assert noted == ["poll(5.0)", "poll(6.0)"]
+    result.stdout.fnmatch_lines(["*after 5 ms*poll(timeout=5)."])
 
 
 def test_a_leaked_client_is_blamed_only_on_its_own_test(

@@ -135,8 +135,9 @@ def consume(
     ),
     isolation_level: Isolation | None = option(
         "--isolation-level",
-        "read_committed: leave out records of aborted transactions, and wait for the"
-        " end of open ones. read_uncommitted, the default without --mask: print all records.",
+        "By default, only committed records are printed, and -e waits up to 10 s for open"
+        " transactions and then fails. read_committed: -e ends where an open transaction begins."
+        " read_uncommitted: print all records, also aborted ones.",
     ),
     mask: Path | None = option(
         "--mask FILE", "Replace personal fields by the rules in this file, as kcluster copy does."
@@ -207,7 +208,6 @@ def consume(
         "--strict": bool(strict),
     }
     check_conflicts(is_given)
-    default_level = Isolation.READ_UNCOMMITTED if mask is None else Isolation.READ_COMMITTED
     default_start = "end" if text is None else "start"
     position = position_parser.parse_position(default_start if start is None else start)
 
@@ -247,7 +247,7 @@ def consume(
         limit=count,
         rate=rate,
         exits_at_end=exit_at_end,
-        isolation=isolation_level or default_level,
+        isolation=isolation_level,
         grep=grep,
         has_default_position=start is None,
     )
@@ -303,7 +303,7 @@ def _block_formatter(
 def _read_without_group(
     transport: Transport, session: ConsumeSession, partitions: list[int] | None
 ) -> None:
-    consumer = Consumer(transport, isolation_level=session.isolation.value, timeouts=WAIT_FOR_TOPIC)
+    consumer = Consumer(transport, isolation_level=session.isolation, timeouts=WAIT_FOR_TOPIC)
     session.report_missing_topics(consumer.topics)
     with nullcontext() if session.grep is None else session.grep.run_on_consumer(consumer):
         for topic in session.topics:
@@ -328,7 +328,7 @@ def _read_in_group(transport: Transport, session: ConsumeSession, group: str) ->
         group_id=group,
         start=session.position,
         enable_auto_commit=False,
-        isolation_level=session.isolation.value,
+        isolation_level=session.isolation,
         timeouts=WAIT_FOR_TOPIC,
     )
     is_idle = False

@@ -225,7 +225,7 @@ def produce(
         transport_and_errors.open_transport(brokers) as transport,
         produce_input.open_input(file) as stream,
         # Its background thread must not use the transport while that is closed.
-        closing(Producer(transport, settings)._without_notes()) as producer,
+        closing(Producer(transport, settings)._dropping_at_close()) as producer,
     ):
         key_hint = _key_hint(input_format, is_single=whole or value is not None)
         session = ProduceSession(

@@ -62,7 +62,7 @@ class ConsumeSession:
     """The maximum number of records per second."""
     _: KW_ONLY
     exits_at_end: bool
-    isolation: Isolation
+    isolation: Isolation | None
     grep: GrepSearch | None = None
     has_default_position: bool = False
     """Whether the user has left out --from."""

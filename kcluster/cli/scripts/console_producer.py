@@ -154,7 +154,7 @@ class Writer:
             plan = self._plan
             transport = plan.config.connect(timeout_ms)
             producer = Producer(transport, plan.settings, timeouts=plan.timeouts)
-            self._producer = producer._without_notes()
+            self._producer = producer._dropping_at_close()
             client_id = plan.config.properties.get("client.id", "console-producer")
             self._producer._driver.client_id = client_id
         return self._producer

@@ -34,7 +34,8 @@ class AsyncConsumerMethods(ConsumerBase, AsyncRunner):
     ) -> list[ConsumerRecord]:
         """Return records as soon as there are any, at most `max_records`. Returns [] after
         `timeout` seconds, or after `timeout_ms`: a number by position is in milliseconds. With
-        `stops_at_end`, it also returns [] as soon as `is_at_end` is true.
+        `stops_at_end`, it also returns [] as soon as `is_at_end` is true, and waits for open
+        transactions as `read_to_end` does.
 
         Raises ApiError when the group refuses this member, and once for each topic or partition
         that cannot be read. The other partitions go on, and `seek` continues after damaged
@@ -83,7 +84,7 @@ class AsyncConsumerMethods(ConsumerBase, AsyncRunner):
     @checked_and_shielded
     async def end_offsets(self, partitions: Partitions | None = None) -> dict[TopicPartition, int]:
         """The end offset of these partitions, or of the assigned ones: one more than the offset of
-        the last record that consumers may read."""
+        the last record, or with "read_committed" the last stable offset."""
         return await self._run(self._impl_end_offsets(partitions))
 
     @checked_and_shielded

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TypeVar
+from typing import Final, TypeVar
 
 from kcluster.basics import clock
 from kcluster.basics.forks import used_after_fork_error
@@ -30,6 +30,9 @@ from kcluster.client.transport.tcp import TcpTransport
 from kcluster.errors import AuthenticationFailed
 
 T = TypeVar("T")
+
+TURN_S: Final = 0.005
+"""After this time, a coroutine lets the event loop run although it has nothing to wait for."""
 
 
 class AsyncRunner(ClientRunner):
@@ -49,6 +52,7 @@ class AsyncRunner(ClientRunner):
         self._refusal: AuthenticationFailed | None = None
         """Why a broker has refused this client, until a method has raised it."""
         self._is_step_due = False
+        self._turn_due_s = clock.monotonic() + TURN_S
         self._descriptor = transport.fileno()
         self._loop.add_reader(self._descriptor, self._on_io_ready)
 
@@ -67,6 +71,7 @@ class AsyncRunner(ClientRunner):
     async def _run(self, generator: Waiting[T]) -> T:
         wrap_signal_handlers()
         try:
+            await self._let_loop_run()
             while True:
                 timeout_ms = next(generator)
                 if timeout_ms == CALLBACKS:
@@ -83,14 +88,7 @@ class AsyncRunner(ClientRunner):
         if self._is_forked_copy:
             raise used_after_fork_error(self)
         has_changed = self._process_io()
-        if HELD:
-            raise_deferred()
-        if self._failure is not None:
-            raise self._failure
-        if self._refusal is not None:
-            refusal = self._refusal
-            self._refusal = None
-            raise refusal
+        self._raise_pending_error()
         if has_changed or timeout_ms <= 0:
             # This may be what the caller waits for, so let it check.
             await asyncio.sleep(0)
@@ -103,6 +101,38 @@ class AsyncRunner(ClientRunner):
         finally:
             timer.cancel()
             self._waiters.discard(waiter)
+
+    def _raise_pending_error(self) -> None:
+        if HELD:
+            raise_deferred()
+        if self._failure is not None:
+            raise self._failure
+        if self._refusal is not None:
+            refusal = self._refusal
+            self._refusal = None
+            raise refusal
+
+    async def _let_loop_run(self) -> None:
+        """Give the event loop a turn if this client has not done so for TURN_S. Otherwise, a loop
+        of calls that need not wait would block all other tasks, and this client's own I/O."""
+        if clock.monotonic() >= self._turn_due_s:
+            await asyncio.sleep(0)
+            self._turn_due_s = clock.monotonic() + TURN_S
+
+    def _run_blocking(self, generator: Waiting[None]) -> None:
+        """Run a generator without the event loop, which is blocked meanwhile, or has ended."""
+        task = asyncio.current_task(self._loop)
+        cancellations = 0 if task is None else task.cancelling()
+        with contextlib.closing(generator):
+            for timeout_ms in generator:
+                if timeout_ms == CALLBACKS:
+                    self._run_callbacks()
+                    continue
+                self._raise_pending_error()
+                # `asyncio.run` answers Ctrl-C by cancelling its task, from a signal handler.
+                if task is not None and task.cancelling() > cancellations:
+                    raise asyncio.CancelledError
+                self._driver.step(int(timeout_ms))
 
     def _send_soon(self) -> None:
         """Schedule the state machine's pending requests to be sent in the next iteration of the

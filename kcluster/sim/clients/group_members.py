@@ -227,7 +227,7 @@ class SimGroupMember(SimApplication[GroupConsumerCore]):
             self.topics,
             OffsetSpec(),
             membership=self._membership_settings(),
-            consumer=ConsumerSettings(max_wait_ms=200),
+            consumer=ConsumerSettings(max_wait_ms=200, isolation_level="read_uncommitted"),
             commit_ms=self._random.choice([50, 500]),
             member_id=f"{self.client.name}/{self._starts}",
         )

@@ -43,10 +43,9 @@ def describe_open_transactions(
         name = "a transaction"
         argument = str(tp)
         if transaction := transactions_by_start.get((tp, offset)):
-            name = f"a transaction of producer {transaction.producer_id}"
+            name = transaction._name
             if transaction.transaction:
                 argument = transaction.transaction.transactional_id
-                name = f"the transaction of {argument}"
         text = f"the copy ends before offset {offset}, where {name} is still open"
         hint = "the same command copies the rest when the transaction has ended"
         if is_held_back:

@@ -222,7 +222,10 @@ def copy_record(host: PageHost, topic: str, row: RecordRow) -> None:
     tp = TopicPartition(topic, row.partition)
     text = format_json_line(ConsumerRecord(tp, row.record), row.decoded).decode().rstrip("\n")
     if len(text) > CLIPBOARD_MAX:
-        command = f"kcluster consume {topic} -p {tp.partition} --from {row.offset} -n 1 -o jsonl"
+        command = (
+            f"kcluster consume {topic} -p {tp.partition} --from {row.offset} -n 1 -o jsonl"
+            " --isolation-level read_uncommitted"  # The page also shows aborted records.
+        )
         note = f"too large for the clipboard; try: {runnable(command)}"
         host.view.show_note(note, "warn")
         return

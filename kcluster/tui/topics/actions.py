@@ -361,7 +361,7 @@ def _write_record(
             security=to.security,
             delivery_timeout_ms=WRITE_MS,
             allow_auto_create_topics=False,
-        )._without_notes() as producer:
+        )._dropping_at_close() as producer:
             delivery = producer.wait(producer.send(topic, value, key, headers, partition=partition))
             if delivery.error is not None:
                 raise delivery.error

@@ -92,7 +92,7 @@ class WriterThread(ClientThread):
 
     def _create_producer(self) -> Producer:
         producer = Producer(self.target.connect(), self.settings, allow_auto_create_topics=False)
-        return producer._without_notes()
+        return producer._dropping_at_close()
 
 
 class NonTransactionalWriter(WriterThread):

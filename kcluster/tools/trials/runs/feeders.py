@@ -95,7 +95,9 @@ class TopicFeeder:
         self._ends |= {tp: offset + 1 for tp, offset in written}
 
     def send_aborted(self, items: Iterable[Item]) -> None:
-        producer = Producer(cluster=self._cluster.name, transactional_id="kcluster-test-app")
+        producer = Producer(
+            cluster=self._cluster.name, transactional_id="kcluster-test-app"
+        )._dropping_at_close()
         with producer, contextlib.suppress(_AbortTransaction), producer.transaction():
             for tp, last in dict(self._write_records(producer, items)).items():
                 self.offsets[tp].add(last + 1)  # the abort marker

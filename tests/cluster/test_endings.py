@@ -1,0 +1,333 @@
+"""However a program ends a client, no record is missing in silence, and nothing hangs.
+
+confluent-kafka reads what was stored and committed."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import subprocess
+import sys
+from collections.abc import Callable
+from typing import NamedTuple
+
+import confluent_kafka
+import pytest
+
+from kcluster import AsyncProducer, Cluster
+from kcluster.client import notes
+from tests.support.client import endings
+from tests.support.live.stock_clients import ConfluentKafka
+
+pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]
+
+CLOSED_NORMALLY = ["close", "with", "finally", "with sys.exit", "finally sys.exit"]
+CLOSED_IN_EXCEPTION = ["with exception", "finally exception"]
+LEFT_OPEN = ["open", "open sys.exit", "open exception"]
+ENDINGS = [*CLOSED_NORMALLY, *CLOSED_IN_EXCEPTION, *LEFT_OPEN]
+
+END_S = 40
+"""This is far more than any ending needs, but less than the default timeout of `close`."""
+
+
+class Outcome(NamedTuple):
+    code: int
+    errors: str
+
+
+def topic_of(ending: str) -> str:
+    return ending.replace(" ", "-")
+
+
+def run_each_ending(
+    cluster: Cluster, client: str, before_end: Callable[[], object]
+) -> dict[str, Outcome]:
+    """Run one program for each ending, all at once. They wait for `before_end`."""
+    with contextlib.ExitStack() as stack:
+        programs = {}
+        for ending in ENDINGS:
+            arguments = [client, ending, cluster.bootstrap, topic_of(ending)]
+            program = subprocess.Popen(
+                [sys.executable, "-P", endings.__file__, *arguments],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                text=True,
+            )
+            programs[ending] = stack.enter_context(program)
+            stack.callback(program.kill)
+        for program in programs.values():
+            assert program.stdout.readline() == "connected\n", program.stderr.read()
+        before_end()
+        for program in programs.values():
+            print(file=program.stdin, flush=True)
+        errors = {
+            ending: program.communicate(timeout=END_S)[1] for ending, program in programs.items()
+        }
+        return {ending: Outcome(programs[ending].returncode, errors[ending]) for ending in ENDINGS}
+
+
+@contextlib.contextmanager
+def witness(cluster: Cluster, group: str = "witness"):
+    consumer = confluent_kafka.Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": group})
+    with contextlib.closing(consumer):
+        yield consumer
+
+
+def stored_values(cluster: Cluster, topic: str) -> list[bytes]:
+    with witness(cluster) as consumer:
+        _, end = consumer.get_watermark_offsets(confluent_kafka.TopicPartition(topic, 0), 30)
+    return [sent.value for sent in ConfluentKafka().read(cluster.bootstrap, topic, end)]
+
+
+def committed_offset(cluster: Cluster, name: str) -> int:
+    """The topic and its group have the same name."""
+    with witness(cluster, name) as consumer:
+        [committed] = consumer.committed([confluent_kafka.TopicPartition(name, 0)], 30)
+    return max(committed.offset, 0)
+
+
+def assert_own_exception_is_kept(ending: str, outcome: Outcome) -> None:
+    last_error = [line for line in outcome.errors.splitlines() if not line.startswith("kcluster:")]
+    assert (outcome.code, last_error[-1]) == (1, "ProgramError"), (ending, outcome.errors)
+
+
+EXTENDED = pytest.mark.extended
+
+
+@pytest.mark.parametrize(
+    "state",
+    ["healthy", pytest.param("refusing", marks=EXTENDED), pytest.param("dead", marks=EXTENDED)],
+)
+@pytest.mark.parametrize("client", ["Producer", "AsyncProducer"])
+def test_a_producer_stores_its_records_or_says_that_it_has_not(
+    cluster: Cluster, client: str, state: str
+) -> None:
+    config = {"max.message.bytes": endings.VALUE_BYTES // 2} if state == "refusing" else {}
+    for ending in ENDINGS:
+        cluster.topic(topic_of(ending), num_partitions=1, config=config)
+
+    outcomes = run_each_ending(cluster, client, lambda: state == "dead" and cluster.kill(1, 2, 3))
+    cluster.start()
+    cluster.wait_for_isr()
+
+    for ending, outcome in outcomes.items():
+        stored = stored_values(cluster, topic_of(ending))
+        assert stored == (endings.values() if state == "healthy" else []), ending
+        if "exception" in ending:
+            assert_own_exception_is_kept(ending, outcome)
+        elif state == "healthy" or ending in LEFT_OPEN:
+            assert outcome.code == 0, (ending, outcome.errors)
+        else:
+            assert outcome.code == 1, ending
+            assert outcome.errors.splitlines()[-1].startswith("kcluster.errors.ApiError"), ending
+        names_loss = f"{endings.RECORDS} records" in outcome.errors
+        assert names_loss == (state != "healthy" and ending not in CLOSED_NORMALLY), outcome.errors
+
+
+@pytest.mark.parametrize("state", ["healthy", pytest.param("dead", marks=EXTENDED)])
+@pytest.mark.parametrize("client", ["Consumer", pytest.param("AsyncConsumer", marks=EXTENDED)])
+def test_a_consumer_commits_no_record_that_was_not_processed(
+    cluster: Cluster, client: str, state: str
+) -> None:
+    fill_topics(cluster)
+    outcomes = run_each_ending(cluster, client, lambda: state == "dead" and cluster.kill(1, 2, 3))
+    cluster.start()
+    cluster.wait_for_isr()
+
+    processed = endings.LAST_PROCESSED + 1
+    for ending, outcome in outcomes.items():
+        if "exception" in ending:
+            assert_own_exception_is_kept(ending, outcome)
+        else:
+            assert outcome.code == 0, (ending, outcome.errors)
+        committed = committed_offset(cluster, topic_of(ending))
+        if state == "dead" or ending in LEFT_OPEN:
+            assert committed <= processed, ending
+        elif "exception" in ending or "sys.exit" in ending:
+            assert committed == processed, ending
+        else:
+            assert committed == processed + 1, "`break` counts the current record"
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("client", ["ShareConsumer", "AsyncShareConsumer"])
+def test_a_share_consumer_accepts_no_record_that_was_not_processed(
+    cluster: Cluster, client: str
+) -> None:
+    fill_topics(cluster)
+    with cluster.admin() as admin:
+        for ending in ENDINGS:
+            settings = {"share.auto.offset.reset": "earliest"}
+            admin.alter_configs(topic_of(ending), settings, kind="group")
+    outcomes = run_each_ending(cluster, client, lambda: None)
+
+    unprocessed = set(range(endings.LAST_PROCESSED + 1, endings.RECORDS))
+    for ending in [*CLOSED_NORMALLY, *CLOSED_IN_EXCEPTION]:
+        if "exception" in ending:
+            assert_own_exception_is_kept(ending, outcomes[ending])
+        with cluster.share_consumer(topic_of(ending), group_id=topic_of(ending)) as consumer:
+            again = {record.offset for record in itertools.islice(consumer, len(unprocessed))}
+        assert again == unprocessed, ending
+
+
+def fill_topics(cluster: Cluster) -> None:
+    with cluster.producer() as producer:
+        for ending in ENDINGS:
+            topic = cluster.topic(topic_of(ending), num_partitions=1)
+            for value in endings.values():
+                producer.send(topic, value)
+
+
+# --- single cases
+
+
+@pytest.fixture
+def logged(caplog: pytest.LogCaptureFixture):
+    """A function that returns the messages of the logger `kcluster`."""
+    yield lambda: [record.getMessage() for record in caplog.records if record.name == "kcluster"]
+    notes.UNREPORTED.clear()
+
+
+def test_a_consumer_that_polls_commits_nothing_of_its_last_poll_in_finally(
+    cluster: Cluster,
+) -> None:
+    orders = cluster.topic("orders", num_partitions=1)
+    orders.send("book")
+    consumer = cluster.consumer(orders, group_id="orders")
+    with pytest.raises(ValueError, match="book"), contextlib.closing(consumer):
+        raise ValueError(consumer.poll(timeout=30)[0].value)
+    assert committed_offset(cluster, "orders") == 0
+
+
+def test_clients_inside_an_except_clause_end_normally(cluster: Cluster) -> None:
+    orders = cluster.topic("orders", num_partitions=1)
+    earlier = cluster.producer(linger_ms=60_000)
+    try:
+        raise KeyboardInterrupt
+    except KeyboardInterrupt:
+        with earlier:
+            earlier.send(orders, "book")
+        producer = cluster.producer(linger_ms=60_000)
+        producer.send(orders, "pen")
+        producer.close()
+        consumer = cluster.consumer(orders, group_id="orders")
+        assert len(list(consumer.read_to_end())) == 2
+        consumer.close()
+    assert committed_offset(cluster, "orders") == 2
+
+
+def test_during_an_exception_a_producer_waits_only_briefly(
+    cluster: Cluster, logged, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kcluster.client.producer_base.BRIEF_S", 0.2)
+    orders = cluster.topic("orders")
+    with (
+        cluster.fault.request("Produce", no_answer=True),
+        pytest.raises(SystemExit, match="3"),
+        cluster.producer() as producer,
+    ):
+        delivery = producer.send(orders, "book")
+        sys.exit(3)
+    assert not delivery.is_done, "it has not waited for the delivery timeout"
+    assert logged() == [
+        "Producer was closed during an exception: no broker has acknowledged 1 record"
+    ]
+
+
+def test_ctrl_c_and_cancellation_do_not_wait(cluster: Cluster, logged) -> None:
+    orders = cluster.topic("orders", num_partitions=1)
+    with pytest.raises(KeyboardInterrupt), cluster.producer(linger_ms=60_000) as producer:
+        producer.send(orders, "book")
+        raise KeyboardInterrupt
+
+    async def be_cancelled() -> None:
+        async with AsyncProducer(cluster.bootstrap, linger_ms=60_000) as producer:
+            await producer.send(orders, "pen")
+            asyncio.current_task().cancel()
+            await asyncio.Event().wait()
+
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(be_cancelled())
+    assert stored_values(cluster, "orders") == []
+    assert ["acknowledged 1 record" in note for note in logged()] == [True, True]
+
+
+def run_program(cluster: Cluster, code: str) -> subprocess.CompletedProcess[str]:
+    head = f"import kcluster, multiprocessing, os, sys\nbootstrap = {cluster.bootstrap!r}\n"
+    command = [sys.executable, "-c", head + code]
+    return subprocess.run(command, capture_output=True, text=True, timeout=END_S, check=False)
+
+
+FORKING = """
+producer = kcluster.Producer(bootstrap, linger_ms=60_000)
+producer.send("orders", "parent")
+if (pid := os.fork()) == 0:
+    sys.exit(0)
+os.waitpid(pid, 0)
+if (pid := os.fork()) == 0:
+    producer.send("orders", "child")
+    sys.exit(0)
+os.waitpid(pid, 0)
+multiprocessing.set_start_method("fork")
+worker = multiprocessing.Process(target=producer.send, args=("orders", "worker"))
+worker.start()
+worker.join()
+"""
+
+
+def test_each_process_delivers_only_its_own_records_at_its_end(cluster: Cluster) -> None:
+    cluster.topic("orders", num_partitions=1)
+    done = run_program(cluster, FORKING)
+    assert (done.returncode, "kcluster" in done.stderr) == (0, False), done.stderr
+    assert stored_values(cluster, "orders") == [b"child", b"worker", b"parent"]
+
+
+DROPPING = """
+import logging
+logging.disable()
+def main():
+    producer = kcluster.Producer(bootstrap)
+    producer.send("orders", bytes(2_000))
+    producer.flush()
+main()
+"""
+
+
+def test_a_producer_that_the_program_has_dropped_names_its_failure(cluster: Cluster) -> None:
+    cluster.topic("orders", config={"max.message.bytes": 1_000})
+    expected = "1 record for topic orders failed with MESSAGE_TOO_LARGE"
+    assert run_program(cluster, DROPPING).stderr.count(expected) == 1
+
+
+STOPPING = """
+kcluster.Producer  # This imports the module of the time limit.
+sys.modules["kcluster.client.open_producers"].BRIEF_S = 600
+with kcluster.Cluster(brokers=2) as cluster:
+    producers = [cluster.producer(linger_ms=60_000), kcluster.Producer(cluster=cluster.name)]
+    cluster.topic("orders")
+    cluster.pause(1, 2)
+    for producer in producers:
+        producer.send("orders", "book")
+"""
+
+
+def test_the_end_of_the_program_does_not_wait_for_a_stopped_cluster(cluster: Cluster) -> None:
+    done = run_program(cluster, STOPPING)
+    assert done.returncode == 0, done.stderr
+    assert done.stderr.count("Producer was not closed: no broker has acknowledged 1 record") == 2
+
+
+def test_the_end_of_the_program_delivers_after_a_restart_of_all_brokers(cluster: Cluster) -> None:
+    cluster.topic("orders", num_partitions=1)
+    code = (
+        "producer = kcluster.Producer(bootstrap, linger_ms=60_000)\n"
+        "producer.wait(producer.send('orders', 'before'))\n"
+        f"attached = kcluster.Cluster.attach({cluster.name!r})\n"
+        "attached.restart(1, 2, 3)\n"
+        "attached.wait_for_isr()\n"
+        "producer.send('orders', 'after')\n"
+    )
+    done = run_program(cluster, code)
+    assert stored_values(cluster, "orders") == [b"before", b"after"], done.stderr
