@@ -29,8 +29,11 @@ class AsyncShareConsumer(AsyncShareConsumerMethods):
         await self._wait_until_connected()
         return self
 
-    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        await self._leave_and_close(has_finished=kind is None)
+    async def __aexit__(
+        self, _kind: object, exception: BaseException | None, _traceback: object
+    ) -> None:
+        self._ending.end_block(exception)
+        await self._leave_and_close(is_end_of_block=True)
 
     async def __aiter__(self) -> AsyncIterator[AcquiredRecord]:
         """Yields records, and never ends. See `ShareConsumer.__iter__`."""
@@ -43,11 +46,11 @@ class AsyncShareConsumer(AsyncShareConsumerMethods):
 
     async def close(self) -> None:
         """Send the last acknowledgements, release all other records, and leave the group."""
-        await self._leave_and_close(has_finished=False)
+        await self._leave_and_close(is_end_of_block=False)
 
-    async def _leave_and_close(self, *, has_finished: bool) -> None:
+    async def _leave_and_close(self, *, is_end_of_block: bool) -> None:
         try:
             if self._failure is None:
-                await self._run(self._leave_group(has_finished=has_finished))
+                await self._run(self._leave_group(is_end_of_block=is_end_of_block))
         finally:
             self._close()

@@ -107,8 +107,7 @@ class AsyncProducer(AsyncProducerMethods):
             self._close()
 
     def _run_at_exit(self, generator: Waiting[None]) -> None:
-        if not self._loop.is_running():  # Otherwise another thread is using the connections.
-            self._run_blocking(generator)
+        self._run_blocking(generator)
 
     async def _deliver(self) -> None:
         """Call `flush`, and deliver what it leaves, even if a program's override of it fails."""
@@ -217,6 +216,7 @@ class AsyncConsumer(AsyncConsumerMethods):
             for consumed in self._rest:
                 yield consumed
                 await self._let_loop_run()
+        self._ending.finish_work()
 
     async def close(self) -> None:
         """Commit what has been processed, leave the group and close the connections. See

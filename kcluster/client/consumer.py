@@ -74,6 +74,7 @@ class Consumer(ConsumerMethods):
             )
             self._rest = iter(self._rest)
             yield from self._rest
+        self._ending.finish_work()
 
     @contextmanager
     def _lock_core(self) -> Iterator[None]:
@@ -97,7 +98,8 @@ class Consumer(ConsumerMethods):
 
         During an exception, as in `finally` or at the end of a `with` block, the current record of
         a loop over this consumer does not count as processed. Without such a loop, no record of the
-        last `poll` does."""
+        last `poll` does. The same holds if a signal or a cancellation has interrupted the
+        program since that `poll`, or if the task that has polled is another one and still runs."""
         if self._is_closed or self._is_forked_copy:
             return
         self._keep_unprocessed_uncommitted()

@@ -459,7 +459,9 @@ class ConsumerBase(ClientRunner):
             if self._auto_commit:
                 group.mark_all_processed()
             group.reset_poll_timer(self._now_ms())
-            yield CALLBACKS
+        self._ending.begin_work(self._current_task())
+        yield CALLBACKS
+        if group is not None:
             # One step in each call, so that heartbeats and rebalances are handled even when
             # fetched records are always waiting.
             yield 0 if reader.has_records else call_timeout.begin_wait_ms()
@@ -526,9 +528,9 @@ class ConsumerBase(ClientRunner):
         self._on_interrupted_poll(rest)
 
     def _keep_unprocessed_uncommitted(self) -> None:
-        """If an exception ends this consumer, keep `close` from committing the records that the
-        program was processing: the current record of a loop, or else those of the last `poll`."""
-        if self._ending.exception is None:
+        """If the program's work was cut short, keep `close` from committing the records that it
+        was processing: the current record of a loop, or else those of the last `poll`."""
+        if not self._ending.has_unfinished_work(self._current_task()):
             return
         if self._rest:
             self._rest = self._looped[-len(list(self._rest)) - 1 :]

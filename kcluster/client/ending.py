@@ -1,8 +1,46 @@
-"""Tells `close` whether the program ends a client normally, or because of an exception."""
+"""Tells `close` whether the program ends a client normally, or because something has gone wrong."""
 
 from __future__ import annotations
 
 import sys
+from typing import TYPE_CHECKING, Any
+
+from kcluster.client.runners import interrupts
+
+if TYPE_CHECKING:
+    import asyncio
+
+
+def _last_uncaught_exception() -> BaseException | None:
+    """Return the exception that has ended the program, a test, or an interactive input."""
+    return getattr(sys, "last_value", None)
+
+
+class _Work:
+    """The program's work on the records of one `poll`.
+
+    Programs often catch Ctrl-C or a cancellation, and close their consumer afterwards. No exception
+    is left by then, so the interruptions are counted."""
+
+    def __init__(self, task: asyncio.Task[Any] | None) -> None:
+        self._task = task
+        self._is_in_main_thread = interrupts.is_main_thread()
+        self._interruptions_before = self._count_interruptions()
+        self._uncaught_before = _last_uncaught_exception()
+
+    def _count_interruptions(self) -> int:
+        signals = interrupts.count_interruptions() if self._is_in_main_thread else 0
+        return signals + (0 if self._task is None else self._task.cancelling())
+
+    def is_unfinished(self, closing_task: asyncio.Task[Any] | None) -> bool:
+        # A task that still runs may be at work, or in `finally` with an exception that only it
+        # sees, as when it awaits `shield(consumer.close())`.
+        task = self._task
+        is_elsewhere = task is not None and task is not closing_task and not task.done()
+        has_failed = _last_uncaught_exception() not in (None, self._uncaught_before)
+        return (
+            is_elsewhere or has_failed or self._count_interruptions() > self._interruptions_before
+        )
 
 
 class ClientEnding:
@@ -16,6 +54,21 @@ class ClientEnding:
         """A client that lives inside an `except` clause does not end because of its exception."""
         self._has_block_ended = False
         self._exception_of_block: BaseException | None = None
+        self._work: _Work | None = None
+
+    def begin_work(self, task: asyncio.Task[Any] | None) -> None:
+        """Record that this thread or task polls for records."""
+        self._work = _Work(task)
+
+    def finish_work(self) -> None:
+        """Record that a loop over the consumer has reached its end."""
+        self._work = None
+
+    def has_unfinished_work(self, closing_task: asyncio.Task[Any] | None) -> bool:
+        """Whether the program may not have processed all records of the last `poll`."""
+        if self.exception is not None:
+            return True
+        return self._work is not None and self._work.is_unfinished(closing_task)
 
     def end_block(self, exception: BaseException | None) -> None:
         """Record how the client's `with` block has ended."""

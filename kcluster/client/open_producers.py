@@ -7,6 +7,7 @@ import functools
 import os
 import sys
 import weakref
+from collections.abc import Callable
 from typing import Final, Protocol
 
 from kcluster.client.runners.runner import Deadline
@@ -32,18 +33,25 @@ def deliver_at_exit(producer: OpenProducer) -> None:
 
 @functools.cache
 def _register_with_multiprocessing(_pid: int) -> None:
-    """Register once in each process, because a forked child of `multiprocessing` runs its own
-    finalizers in place of those of `atexit` (`BaseProcess._bootstrap`)."""
-    import multiprocessing.util  # noqa: PLC0415 - only programs that use it pay for the import
+    """A forked child of `multiprocessing` runs its own finalizers in place of those of `atexit`. It
+    clears them when it starts, which may be after it has imported the program, and then calls the
+    hooks of `register_after_fork` (`BaseProcess._bootstrap`)."""
+    from multiprocessing import parent_process, util  # noqa: PLC0415 - the program has imported it
 
-    if multiprocessing.parent_process() is not None:
-        multiprocessing.util.Finalize(None, _deliver_all, exitpriority=0)
+    def finalize_with(function: Callable[[], None]) -> None:
+        util.Finalize(None, function, exitpriority=0)
+
+    util.register_after_fork(_deliver_all, finalize_with)
+    if parent_process() is not None:
+        finalize_with(_deliver_all)
 
 
 @atexit.register
 def _deliver_all() -> None:
     # Python sets `last_value` when an exception ends the program. A finalizer runs before that.
     ending = getattr(sys, "last_value", None) or sys.exception()
-    deadline = Deadline(0 if isinstance(ending, KeyboardInterrupt) else BRIEF_S * 1000)
+    is_interactive = hasattr(sys, "ps1")  # There, the last Ctrl-C may have been long ago.
+    is_interrupted = isinstance(ending, KeyboardInterrupt) and not is_interactive
+    deadline = Deadline(0 if is_interrupted else BRIEF_S * 1000)
     for producer in list(_producers):
         producer._deliver_at_exit(deadline)

@@ -128,6 +128,7 @@ class ProducerBase(ClientRunner):
     _core: ProducerCore
     _delivers_at_end = False
     """Whether this producer has yet to deliver its records when it or the program ends."""
+    _printed_losses = ""
     _aborted_s: float = 0.0
     """The monotonic time at which the last transaction was aborted, or could not begin."""
 
@@ -232,7 +233,8 @@ class ProducerBase(ClientRunner):
     def raise_failure(self) -> None:
         """Raise ApiError for the first failed batch whose error has not been reported yet.
 
-        An error is reported by this method, by `Delivery.error` and by `wait`."""
+        An error is reported by this method, by `Delivery.error` and by `wait`, and in the results
+        of `poll` and `take`."""
         with self._lock:
             for event in self._core.events:
                 if isinstance(event, FailedBatch) and not event.is_told:
@@ -333,7 +335,7 @@ class ProducerBase(ClientRunner):
             self._print_losses_of_unclosed()
 
     def _run_at_exit(self, generator: Waiting[None]) -> None:
-        """Run the generator in this thread, without the help of another thread or an event loop."""
+        """Run the generator in a way that works while Python shuts down."""
         raise NotImplementedError
 
     def _deliver_while_cluster_runs(self, deadline: Deadline) -> Waiting[None]:
@@ -355,9 +357,10 @@ class ProducerBase(ClientRunner):
 
     def _print_losses_of_unclosed(self) -> None:
         """Print the losses on standard error, which no configuration of `logging` can hide."""
-        self._delivers_at_end = False
-        if losses := self._describe_losses():
+        losses = self._describe_losses()
+        if losses and losses != self._printed_losses:
             sys.stderr.write(f"kcluster: {type(self).__name__} was not closed: {losses}\n")
+        self._printed_losses = losses
 
     def _describe_losses(self) -> str:
         """Name the records that are not acknowledged, and the failures that the program has not

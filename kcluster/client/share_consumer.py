@@ -38,8 +38,9 @@ class ShareConsumer(ShareConsumerMethods):
         return self
 
     @defers_interrupts
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        self._leave_and_close(has_finished=kind is None)
+    def __exit__(self, _kind: object, exception: BaseException | None, _traceback: object) -> None:
+        self._ending.end_block(exception)
+        self._leave_and_close(is_end_of_block=True)
 
     def __iter__(self) -> Iterator[AcquiredRecord]:
         """Yields records, and never ends. In implicit mode, a record is accepted when the loop asks
@@ -58,12 +59,12 @@ class ShareConsumer(ShareConsumerMethods):
     def close(self) -> None:
         """Send the last acknowledgements, release all other records, and leave the group. As in
         Java, this does not accept the records of the last `poll`: call `commit` before."""
-        self._leave_and_close(has_finished=False)
+        self._leave_and_close(is_end_of_block=False)
 
-    def _leave_and_close(self, *, has_finished: bool) -> None:
+    def _leave_and_close(self, *, is_end_of_block: bool) -> None:
         if self._is_closed or self._is_forked_copy:
             return
         try:
-            self._run(self._leave_group(has_finished=has_finished))
+            self._run(self._leave_group(is_end_of_block=is_end_of_block))
         finally:
             self._close()

@@ -15,6 +15,7 @@ from kcluster.basics.forks import used_after_fork_error
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client.argument_checks import checks_arguments
 from kcluster.client.consumer_machines import new_member_id, normalize_subscription
+from kcluster.client.ending import ClientEnding
 from kcluster.client.notes import note_empty_poll
 from kcluster.client.runners.driver import STEP_MS_MAX
 from kcluster.client.runners.interrupts import (
@@ -114,6 +115,7 @@ class ShareConsumerBase(ClientRunner):
 
         target = ConnectionTarget(bootstrap_servers, cluster, security, user)
         super().__init__(target, make_state_machine, client_id)
+        self._ending = ClientEnding()
         self._subscription = names
         self._share_group_id = group
         self._core.join(self._now_ms())
@@ -232,6 +234,7 @@ class ShareConsumerBase(ClientRunner):
     ) -> Waiting[list[AcquiredRecord]]:
         core = self._require_open_core()
         self._acknowledge_implicitly()
+        self._ending.begin_work(self._current_task())
         while True:
             # Callbacks and errors come first. After an exception, the next call would accept
             # records that the program has never seen.
@@ -300,12 +303,12 @@ class ShareConsumerBase(ClientRunner):
     def _on_interrupted_commit(self, errors: dict[TopicPartition, ApiError | None]) -> None:
         self._errors = errors
 
-    def _leave_group(self, *, has_finished: bool) -> Waiting[None]:
+    def _leave_group(self, *, is_end_of_block: bool) -> Waiting[None]:
         """Send the last acknowledgements, leave the share group, and wait until that is done.
-        `has_finished` says that the program has processed the last records, so that implicit mode
-        accepts them."""
+        At the end of a block, implicit mode accepts the last records, unless the program's work on
+        them was cut short."""
         core = self._core
-        if has_finished:
+        if is_end_of_block and not self._ending.has_unfinished_work(self._current_task()):
             self._acknowledge_implicitly()
         core.close(self._now_ms())
         while not core.is_closed:

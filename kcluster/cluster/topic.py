@@ -134,7 +134,8 @@ class Topic(ProcessBound):
             left_s = max(0, began_s + timeout - clock.monotonic())
             self._await_record(left_s, isolation_level)
             # An empty poll proves nothing, because a partition may have become unavailable.
-            records = self._read(0, None, isolation_level)
+            # Transactions that are open now have begun after this call, and are not waited for.
+            records = self._read(0, None, isolation_level or "read_committed")
         return _in_order(records, order)
 
     def _read(

@@ -5,6 +5,7 @@ name --directories.py--> directory --cluster_file.py--> ClusterFile --connect-->
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -82,10 +83,12 @@ def running_cluster(name: str) -> ClusterFile:
     return cluster
 
 
-def connect(name: str) -> ControlClient:
-    """Connect to the supervisor of the cluster."""
+def connect(name: str, *, notices_exit: bool = False) -> ControlClient:
+    """Connect to the supervisor of the cluster. With `notices_exit`, requests raise NotRunning as
+    soon as it has exited, instead of timing out."""
     # Imported here, because commands that only read files do not need ZeroMQ.
     from kcluster.supervisor_client.control import ControlClient  # noqa: PLC0415
 
     cluster = running_cluster(name)
-    return ControlClient(cluster.control_endpoint, name, cluster.supervisor_pid)
+    holder = partial(lock_holder_pid, cluster_directory(name)) if notices_exit else None
+    return ControlClient(cluster.control_endpoint, name, cluster.supervisor_pid, holder)

@@ -189,7 +189,7 @@ def test_a_record_of_text_is_written_as_utf8() -> None:
     [waiting] = producer._core._topics["orders"].waiting
     assert (waiting.value, waiting.key) == ("grün".encode(), b"k")
     assert waiting.headers == [("a", b"1"), ("b", None)]
-    producer.close()
+    producer._dropping_at_close().close()
 
 
 def test_a_consumer_accepts_short_forms_of_positions_and_partitions() -> None:

@@ -15,7 +15,7 @@ from typing import NamedTuple
 import confluent_kafka
 import pytest
 
-from kcluster import AsyncProducer, Cluster
+from kcluster import AsyncConsumer, AsyncProducer, Cluster
 from kcluster.client import notes
 from tests.support.client import endings
 from tests.support.live.stock_clients import ConfluentKafka
@@ -201,6 +201,81 @@ def test_a_consumer_that_polls_commits_nothing_of_its_last_poll_in_finally(
     assert committed_offset(cluster, "orders") == 0
 
 
+CAUGHT_INTERRUPTS = {
+    "ctrl-c": "os.kill(os.getpid(), signal.SIGINT)",
+    "handler": (
+        "signal.signal(signal.SIGTERM, lambda *_: (consumer.close(), sys.exit(0)));"
+        " consumer.topics(); os.kill(os.getpid(), signal.SIGTERM)"
+    ),
+}
+
+WORKER = """
+import signal
+signal.signal(signal.SIGINT, signal.default_int_handler)
+consumer = kcluster.Consumer(bootstrap, "orders", group_id="orders")
+try:
+    while True:
+        for record in consumer.poll():
+            {interrupt}
+except KeyboardInterrupt:
+    pass
+finally:
+    consumer.close()
+"""
+
+DYING = """
+import atexit
+consumer = kcluster.Consumer(bootstrap, "orders", group_id="orders")
+atexit.register(consumer.close)
+raise ValueError(consumer.poll(timeout=30)[0])
+"""
+
+
+@pytest.mark.parametrize(
+    "code",
+    [*(WORKER.format(interrupt=line) for line in CAUGHT_INTERRUPTS.values()), DYING],
+    ids=[*CAUGHT_INTERRUPTS, "atexit"],
+)
+def test_an_interrupted_poll_is_not_committed_later(cluster: Cluster, code: str) -> None:
+    cluster.topic("orders", num_partitions=1).send("book")
+    done = run_program(cluster, code)
+    assert done.returncode == (code is DYING), done.stderr
+    assert committed_offset(cluster, "orders") == 0
+
+
+@pytest.mark.parametrize("way", ["cancelled", "shielded", "finished"])
+def test_an_async_consumer_knows_whether_its_task_has_finished(cluster: Cluster, way: str) -> None:
+    cluster.topic("orders", num_partitions=1).send("book")
+
+    async def work(consumer) -> None:
+        assert await consumer.poll(timeout=30)
+        if way == "cancelled":
+            asyncio.current_task().cancel()
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+        elif way == "shielded":
+            await asyncio.shield(consumer.close())
+
+    async def main() -> None:
+        async with AsyncConsumer(cluster.bootstrap, "orders", group_id="orders") as consumer:
+            await asyncio.create_task(work(consumer))
+
+    asyncio.run(main())
+    assert committed_offset(cluster, "orders") == (way == "finished")
+
+
+def test_another_thread_can_close_an_async_producer(cluster: Cluster) -> None:
+    cluster.topic("orders", num_partitions=1)
+
+    async def main() -> None:
+        producer = AsyncProducer(cluster.bootstrap, linger_ms=60_000)
+        await producer.send("orders", "book")
+        await asyncio.to_thread(producer.close)
+
+    asyncio.run(main())
+    assert stored_values(cluster, "orders") == [b"book"]
+
+
 def test_clients_inside_an_except_clause_end_normally(cluster: Cluster) -> None:
     orders = cluster.topic("orders", num_partitions=1)
     earlier = cluster.producer(linger_ms=60_000)
@@ -284,6 +359,20 @@ def test_each_process_delivers_only_its_own_records_at_its_end(cluster: Cluster)
     assert stored_values(cluster, "orders") == [b"child", b"worker", b"parent"]
 
 
+LAST_WORDS = """
+import atexit
+atexit.register(lambda: (producer.send("orders", "last"), producer.close()))
+producer = kcluster.Producer(bootstrap, linger_ms=60_000)
+producer.send("orders", "first")
+"""
+
+
+def test_a_later_handler_of_atexit_can_still_deliver(cluster: Cluster) -> None:
+    cluster.topic("orders", num_partitions=1)
+    assert run_program(cluster, LAST_WORDS).stderr == ""
+    assert stored_values(cluster, "orders") == [b"first", b"last"]
+
+
 DROPPING = """
 import logging
 logging.disable()
@@ -307,7 +396,9 @@ sys.modules["kcluster.client.open_producers"].BRIEF_S = 600
 with kcluster.Cluster(brokers=2) as cluster:
     producers = [cluster.producer(linger_ms=60_000), kcluster.Producer(cluster=cluster.name)]
     cluster.topic("orders")
-    cluster.pause(1, 2)
+    for producer in producers:
+        producer.wait(producer.send("orders", "stored"))
+    cluster.kill(1, 2)
     for producer in producers:
         producer.send("orders", "book")
 """

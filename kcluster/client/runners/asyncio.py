@@ -3,25 +3,25 @@
 The event loop drives it whenever a socket is readable or a deadline has come, also while the
 program awaits something else. Then it wakes the methods that wait.
 
-An exception that `interrupts.py` holds is raised by the coroutine that was running. If that
-coroutine has not raised it, or no coroutine was running, the event loop raises the exception
-between two of its callbacks.
+A signal handler that `interrupts.py` defers is run by the coroutine that was running. If that
+coroutine has not run it, or no coroutine was running, the event loop runs the handler between two
+of its callbacks.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import Final, TypeVar
+import threading
+from typing import Any, Final, TypeVar
 
 from kcluster.basics import clock
 from kcluster.basics.forks import used_after_fork_error
 from kcluster.client.runners import interrupts
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import (
-    HELD,
     mark_interrupt_shielded,
-    raise_deferred,
+    run_deferred_handlers,
     wrap_signal_handlers,
 )
 from kcluster.client.runners.runner import CALLBACKS, ClientRunner, Waiting
@@ -46,6 +46,7 @@ class AsyncRunner(ClientRunner):
     def _initialize(self, transport: Transport) -> None:
         super()._initialize(transport)
         self._loop = asyncio.get_running_loop()
+        self._loop_thread_id = threading.get_ident()
         self._waiters: set[asyncio.Future[None]] = set()
         self._timer: asyncio.TimerHandle | None = None
         self._failure: BaseException | None = None
@@ -71,11 +72,11 @@ class AsyncRunner(ClientRunner):
     async def _run(self, generator: Waiting[T]) -> T:
         wrap_signal_handlers()
         try:
-            await self._let_loop_run()
             while True:
                 timeout_ms = next(generator)
                 if timeout_ms == CALLBACKS:
                     self._run_callbacks()
+                    await self._let_loop_run()
                 else:
                     await self._wait_for_io(timeout_ms)
         except StopIteration as end:
@@ -102,9 +103,11 @@ class AsyncRunner(ClientRunner):
             timer.cancel()
             self._waiters.discard(waiter)
 
+    def _current_task(self) -> asyncio.Task[Any] | None:
+        return asyncio.current_task(self._loop)
+
     def _raise_pending_error(self) -> None:
-        if HELD:
-            raise_deferred()
+        run_deferred_handlers()
         if self._failure is not None:
             raise self._failure
         if self._refusal is not None:
@@ -120,8 +123,12 @@ class AsyncRunner(ClientRunner):
             self._turn_due_s = clock.monotonic() + TURN_S
 
     def _run_blocking(self, generator: Waiting[None]) -> None:
-        """Run a generator without the event loop, which is blocked meanwhile, or has ended."""
-        task = asyncio.current_task(self._loop)
+        """Run a generator for a caller that cannot await it. Unless the event loop runs in another
+        thread, it is blocked meanwhile, or has ended."""
+        if self._loop.is_running() and threading.get_ident() != self._loop_thread_id:
+            asyncio.run_coroutine_threadsafe(self._run(generator), self._loop).result()
+            return
+        task = self._current_task()
         cancellations = 0 if task is None else task.cancelling()
         with contextlib.closing(generator):
             for timeout_ms in generator:
@@ -143,7 +150,7 @@ class AsyncRunner(ClientRunner):
 
     def _wake(self) -> None:
         with contextlib.suppress(RuntimeError):  # The event loop is closed.
-            self._loop.call_soon_threadsafe(raise_deferred)
+            self._loop.call_soon_threadsafe(run_deferred_handlers)
 
     @mark_interrupt_shielded
     def _on_io_ready(self) -> None:

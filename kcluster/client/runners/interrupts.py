@@ -1,12 +1,12 @@
-"""Defers exceptions of signal handlers, such as KeyboardInterrupt, until they are safe to raise.
+"""Defers signal handlers, such as that of Ctrl-C, until they are safe to run.
 
-Python raises such an exception between any two lines. During a client's network I/O, that would
-lose a request, a response or a record. So while a client is open, each handler of ENDING_SIGNALS is
-wrapped:
+Python runs a handler between any two lines. During a client's network I/O, its exception would lose
+a request, a response or a record, and its call of `close` would find a half-built batch. So while a
+client is open, each handler of ENDING_SIGNALS is wrapped:
 
-    signal --> the handler runs at once --raises--> is the main thread in a shielded function?
-                 no:  the exception is raised
-                 yes: it waits in HELD, and the clients stop waiting for their sockets. It is raised
+    signal --> is the main thread in a shielded function?
+                 no:  the handler runs at once
+                 yes: it waits in HELD, and the clients stop waiting for their sockets. It runs
                       before the next wait, or at the end of the outermost shielded function.
 
 Only the wrapper looks at the call stack, so a shield costs no time until a signal arrives. The
@@ -25,7 +25,7 @@ import weakref
 from collections.abc import Callable, Iterable
 from signal import SIGHUP, SIGINT, SIGTERM
 from types import CodeType, FrameType
-from typing import Any, Final, Protocol, TypeVar, cast
+from typing import Any, Final, NamedTuple, Protocol, TypeVar, cast
 
 from kcluster.basics import clock
 from kcluster.basics.signals import ENDING_SIGNALS
@@ -35,17 +35,24 @@ F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")
 
 HELD_S_MAX: Final = 1.0
-"""Once an exception has been deferred for this long, the next signal raises its exception at
-once."""
+"""Once a handler has been deferred for this long, the next signal runs its handler at once."""
 
-HELD: Final[list[tuple[BaseException, float]]] = []
-"""The deferred exception, if there is one, and the monotonic time of its signal."""
+Handler = Callable[[int, FrameType | None], object]
+
+
+class _DeferredSignal(NamedTuple):
+    handler: Handler
+    frame: FrameType | None
+    at_s: float
+
+
+HELD: Final[dict[int, _DeferredSignal]] = {}
+"""The signals whose handlers are deferred, by their numbers, the oldest first."""
 
 
 class InterruptibleClient(Protocol):
     def _wake(self) -> None:
-        """Arrange for `raise_deferred` to be called soon. A signal handler calls this after it has
-        deferred an exception."""
+        """Arrange for `run_deferred_handlers` to be called soon."""
 
 
 _shielded: Final[set[CodeType]] = set()
@@ -53,13 +60,14 @@ _clients: Final[dict[int, weakref.ref[InterruptibleClient]]] = {}
 """The open clients, by their `id`."""
 _handlers: list[object] = []
 """The handlers of ENDING_SIGNALS after the last call of `wrap_signal_handlers`."""
+_interruptions = 0
 
 
 # --- shields
 
 
 def mark_interrupt_shielded(function: F) -> F:
-    """Decorate a function, so that exceptions of signal handlers are deferred while it runs.
+    """Decorate a function, so that signal handlers are deferred while it runs.
 
     The function has to call `end_interrupt_deferral` at its end if HELD is not empty.
     `defers_interrupts` adds that call for functions that can afford another call.
@@ -71,8 +79,8 @@ def mark_interrupt_shielded(function: F) -> F:
 def defers_interrupts(method: F, arguments: ArgumentChecker | None = None) -> F:
     """Decorate a method or a coroutine, so that Ctrl-C is deferred until it waits or returns.
 
-    If the deferred exception is raised in place of the result of a method `name`, the result is
-    passed to the object's method `_on_interrupted_name`, if it has one.
+    If a deferred handler raises an exception in place of the result of a method `name`, the result
+    is passed to the object's method `_on_interrupted_name`, if it has one.
     """
     give_back = f"_on_interrupted_{method.__name__.strip('_')}"
 
@@ -118,24 +126,47 @@ def checked_and_shielded(method: F) -> F:
 
 
 def end_interrupt_deferral(result: T, give_back: Callable[[T], None] | None = None) -> T:
-    """End a function that is `mark_interrupt_shielded` from Ctrl-C: return its result, or raise the
-    deferred exception.
+    """End a function that is `mark_interrupt_shielded`: run the deferred handlers, and return the
+    function's result.
 
-    The exception is raised only if the caller is the outermost shielded function of the main
-    thread. The result is then first passed to `give_back`, so that it is not lost.
+    They run only if the caller is the outermost shielded function of the main thread. If one of
+    them raises an exception, the result is passed to `give_back`, so that it is not lost.
     """
-    if _is_main_thread() and not _is_in_shielded_call(sys._getframe(1).f_back):
-        if give_back is not None:
-            give_back(result)
-        raise_deferred()
+    if not _is_in_shielded_call(sys._getframe(1).f_back):
+        try:
+            run_deferred_handlers()
+        except BaseException:
+            if give_back is not None:
+                give_back(result)
+            raise
     return result
 
 
-def raise_deferred() -> None:
-    """Raise the exception of a signal handler, such as KeyboardInterrupt, if one was deferred and
-    this is the main thread."""
-    if HELD and _is_main_thread():
-        raise HELD.pop()[0]
+def has_deferred_handlers() -> bool:
+    """Whether this is the main thread, and has to call `run_deferred_handlers`."""
+    return bool(HELD) and is_main_thread()
+
+
+def run_deferred_handlers() -> None:
+    """Run the signal handlers that were deferred, if this is the main thread. They may raise an
+    exception, such as KeyboardInterrupt, and may call methods of clients."""
+    while HELD and is_main_thread():
+        number = next(iter(HELD))
+        deferred = HELD.pop(number)
+        _run_handler(deferred.handler, number, deferred.frame)
+
+
+def count_interruptions() -> int:
+    """Return how often a signal handler has interrupted the main thread, and has not let it go on:
+    the handler has raised an exception, or is still running."""
+    return _interruptions
+
+
+def _run_handler(handler: Handler, number: int, frame: FrameType | None) -> None:
+    global _interruptions  # noqa: PLW0603 - signals belong to the whole process
+    _interruptions += 1
+    handler(number, frame)
+    _interruptions -= 1
 
 
 def run_user_callbacks(calls: Iterable[tuple[Callable[[T], object], T]]) -> None:
@@ -144,15 +175,19 @@ def run_user_callbacks(calls: Iterable[tuple[Callable[[T], object], T]]) -> None
         callback(argument)
 
 
+_UNSHIELDED: Final = (run_user_callbacks.__code__, _run_handler.__code__)
+"""These functions call the program's own code, which may block."""
+
+
 def _is_in_shielded_call(frame: FrameType | None) -> bool:
     while frame is not None and frame.f_code not in _shielded:
         frame = frame.f_back
-        if frame is not None and frame.f_code is run_user_callbacks.__code__:
+        if frame is not None and frame.f_code in _UNSHIELDED:
             return False
     return frame is not None
 
 
-def _is_main_thread() -> bool:
+def is_main_thread() -> bool:
     # `current_thread` would register a dummy thread if this thread is just ending.
     return threading.get_ident() == threading.main_thread().ident
 
@@ -161,25 +196,23 @@ def _is_main_thread() -> bool:
 
 
 class _DeferringHandler:
-    """A signal handler that calls the program's handler, and defers its exception while a shielded
-    function runs."""
+    """A signal handler that calls the program's handler, or defers it while a shielded function
+    runs."""
 
-    def __init__(self, handler: Callable[[int, FrameType | None], object]) -> None:
+    def __init__(self, handler: Handler) -> None:
         self.handler = handler
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
-        try:
-            self.handler(number, frame)
-        except BaseException as exception:
-            now_s = clock.monotonic()
-            if not _is_in_shielded_call(frame) or (HELD and now_s - HELD[0][1] > HELD_S_MAX):
-                HELD.clear()
-                raise
-            if not HELD:
-                HELD.append((exception.with_traceback(None), now_s))
-            for reference in list(_clients.values()):
-                if (client := reference()) is not None:
-                    client._wake()
+        now_s = clock.monotonic()
+        is_overdue = any(now_s - deferred.at_s > HELD_S_MAX for deferred in HELD.values())
+        if is_overdue or not _is_in_shielded_call(frame):
+            HELD.pop(number, None)
+            _run_handler(self.handler, number, frame)
+            return
+        HELD.setdefault(number, _DeferredSignal(self.handler, frame, now_s))
+        for reference in list(_clients.values()):
+            if (client := reference()) is not None:
+                client._wake()
 
 
 def wrap_signal_handlers() -> None:
@@ -187,7 +220,7 @@ def wrap_signal_handlers() -> None:
     outside the main thread."""
     get = _signal.getsignal
     handlers = [get(SIGINT), get(SIGTERM), get(SIGHUP)]  # a loop would take longer
-    if handlers == _handlers or not (_clients and _is_main_thread()):
+    if handlers == _handlers or not (_clients and is_main_thread()):
         return
     for number, handler in zip(ENDING_SIGNALS, handlers, strict=True):
         # The handlers of asyncio raise nothing at first, and asyncio removes a handler only if it
@@ -208,7 +241,7 @@ def register_client(client: InterruptibleClient) -> None:
 def unregister_client(client: InterruptibleClient) -> None:
     """Forget a closed client. After the last one, restore the program's own signal handlers."""
     _clients.pop(id(client), None)
-    if not _clients and _is_main_thread():
+    if not _clients and is_main_thread():
         _handlers.clear()
         for number in ENDING_SIGNALS:
             if isinstance(wrapper := _signal.getsignal(number), _DeferringHandler):

@@ -12,8 +12,8 @@ The background thread sends what is due when the program is busy with other work
 `linger_ms`, repeated requests, and the heartbeats of a group member. It starts when there is such
 work for the first time.
 
-A signal handler may call methods of a client that its thread is using. So all locks are reentrant.
-`interrupts.py` holds back the exception of a handler until the next wait.
+A signal handler may call methods of a client that its thread is using. `interrupts.py` defers it
+until the next wait, but not for all signals. So all locks are reentrant.
 """
 
 from __future__ import annotations
@@ -26,7 +26,11 @@ from typing import Final, TypeVar
 from kcluster.basics.forks import used_after_fork_error
 from kcluster.client.runners import interrupts
 from kcluster.client.runners.driver import STEP_MS_MAX, Transport
-from kcluster.client.runners.interrupts import HELD, raise_deferred, wrap_signal_handlers
+from kcluster.client.runners.interrupts import (
+    has_deferred_handlers,
+    run_deferred_handlers,
+    wrap_signal_handlers,
+)
 from kcluster.client.runners.runner import CALLBACKS, ClientRunner, Waiting
 from kcluster.errors import InvalidInput, UsageError
 
@@ -99,13 +103,15 @@ class BlockingRunner(ClientRunner):
                     except StopIteration as end:
                         result: T = end.value
                         return result
-                    if HELD:
-                        raise_deferred()
-                    drives = timeout_ms != CALLBACKS and self._claim_io_or_wait(timeout_ms)
+                    waits = timeout_ms != CALLBACKS and not has_deferred_handlers()
+                    drives = waits and self._claim_io_or_wait(timeout_ms)
                 if drives:
                     self._run_io_step(int(timeout_ms))
-                elif timeout_ms == CALLBACKS:
-                    self._run_callbacks()
+                elif not waits:
+                    # A handler runs without the lock, because it may wait for other threads.
+                    run_deferred_handlers()
+                    if timeout_ms == CALLBACKS:
+                        self._run_callbacks()
         finally:
             with self._lock:
                 generator.close()

@@ -17,7 +17,7 @@ from kcluster.supervisor_client.find import connect
 
 def connect_by_name(cluster: str) -> Transport:
     """Open a transport to the brokers of a local cluster that this user started."""
-    control = connect(cluster)
+    control = connect(cluster, notices_exit=True)
     try:
         return connect_over_bus(control, control.close)
     except BaseException:

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from kcluster.basics.signals import ENDING_SIGNALS
-from kcluster.client import AsyncAdmin, Consumer, Producer
+from kcluster.client import ApiError, AsyncAdmin, Consumer, Producer
 from kcluster.client.runners import interrupts
 from tests.support.client.no_broker import NoBroker
 
@@ -61,7 +61,7 @@ def test_ctrl_c_ends_a_wait_at_once() -> None:
     assert transport.has_waited and time.monotonic() - began < 4
 
 
-def test_a_handler_that_is_set_later_runs_at_once_and_stays() -> None:
+def test_a_handler_that_is_set_later_runs_after_the_step_and_stays() -> None:
     order = []
 
     def handler(*_: object) -> None:
@@ -73,9 +73,27 @@ def test_a_handler_that_is_set_later_runs_at_once_and_stays() -> None:
         signal.signal(signal.SIGTERM, handler)
         with pytest.raises(SystemExit, match="3"):
             consumer.poll(60_000)
-    assert order == ["handler", "step"]
+    assert order == ["step", "handler"]
     assert signal.getsignal(signal.SIGTERM) is handler
     assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
+
+
+def test_a_call_goes_on_after_a_handler_that_raises_nothing() -> None:
+    has_lock = []
+
+    def try_lock() -> None:
+        has_lock.append(consumer._lock.acquire(timeout=5))
+        consumer._lock.release()
+
+    def handler(*_: object) -> None:
+        other = threading.Thread(target=try_lock)
+        other.start()
+        other.join()
+
+    with Consumer(Signalling(lambda: signal.raise_signal(signal.SIGTERM)), "orders") as consumer:
+        signal.signal(signal.SIGTERM, handler)
+        assert consumer.poll(50) == []
+    assert has_lock == [True]
 
 
 def test_ignored_signals_and_the_handler_of_asyncio_are_left_alone() -> None:
@@ -111,5 +129,6 @@ def test_ctrl_c_interrupts_a_callback_and_the_others_are_still_called() -> None:
     with pytest.raises(KeyboardInterrupt):
         producer.flush()
     producer.flush()
-    producer.close()
+    with pytest.raises(ApiError):
+        producer.close()
     assert calls == ["second"]

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from kcluster.client import Consumer, MembershipSettings, Producer
+from kcluster.client import ApiError, Consumer, MembershipSettings, Producer
 from kcluster.errors import ArgumentError, UsageError
 from tests.support.live.client_transports import Way
 from tests.support.waiting import wait_until
@@ -73,7 +73,8 @@ def test_a_thread_that_waits_holds_up_no_other(way: Way) -> None:
         for number in range(20):
             assert producer.wait(producer.send(topic, b"%d" % number)).offset == number
         assert not (waiting.done() or stuck.is_done)
-        producer.close()
+        with pytest.raises(ApiError, match="not acknowledged"):
+            producer.close(timeout=0)
         with pytest.raises(UsageError, match="this Producer is closed"):
             waiting.result()
 

@@ -22,6 +22,7 @@ from tests.support.registry import served
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 
 READ_COMMITTED = ("--isolation-level", "read_committed")
+READ_UNCOMMITTED = ("--isolation-level", "read_uncommitted")
 
 
 def produce(topic: str, content: bytes, *words: str) -> tuple[int, str]:
@@ -230,7 +231,7 @@ def test_consume_names_a_topic_that_is_missing_and_waits_for_it(cluster: LiveClu
             assert waiting.communicate()[0] == b"second\n"
 
 
-def test_consume_leaves_out_aborted_records_if_asked(cluster: LiveCluster, topic: str) -> None:
+def test_consume_leaves_out_aborted_records_unless_asked(cluster: LiveCluster, topic: str) -> None:
     with Producer(cluster=cluster.name, transactional_id=topic) as producer:
         with producer.transaction() as transaction:
             producer.wait(producer.send(topic, b"aborted"))
@@ -242,9 +243,9 @@ def test_consume_leaves_out_aborted_records_if_asked(cluster: LiveCluster, topic
     result = subprocess.run([*command, *READ_COMMITTED], capture_output=True, check=True)
     assert result.stdout == b"committed\n"
     assert consumed(topic, "-g", topic, *READ_COMMITTED) == "committed\n"
-    assert consumed(topic, "--grep", "ted") == "aborted\ncommitted\n"
-    assert consumed(topic, "--grep", "ted", *READ_COMMITTED) == "committed\n"
-    assert consumed(topic) == "aborted\ncommitted\n"
+    assert consumed(topic, "--grep", "ted", *READ_UNCOMMITTED) == "aborted\ncommitted\n"
+    assert consumed(topic, "--grep", "ted") == consumed(topic) == "committed\n"
+    assert consumed(topic, *READ_UNCOMMITTED) == "aborted\ncommitted\n"
 
 
 def held_open(topic: str, line: bytes, *words: str) -> subprocess.Popen[bytes]:
@@ -255,7 +256,7 @@ def held_open(topic: str, line: bytes, *words: str) -> subprocess.Popen[bytes]:
         stderr=subprocess.PIPE,
     )
     give(sending, line)
-    before = ["--from", "start", "-f", "%s\\n", "-n", "1"]
+    before = ["--from", "start", "-f", "%s\\n", "-n", "1", *READ_UNCOMMITTED]
     assert kcluster("consume", topic, "-c", "live", *before).stdout == line.decode()
     return sending
 

@@ -203,7 +203,9 @@ def _read_records(
 ) -> list[str]:
     if not any(end.offset for end in admin.offsets(partitions).values()):
         return []
-    with Consumer(cluster.bootstrap, partitions[0].topic) as consumer:
+    with Consumer(
+        cluster.bootstrap, partitions[0].topic, isolation_level="read_uncommitted"
+    ) as consumer:
         records = sorted(consumer.read_to_end(), key=lambda record: record.partition)
     return [f"{r.partition} {r.key!r} {r.value!r} {list(r.headers)}" for r in records]
 
