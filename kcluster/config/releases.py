@@ -54,6 +54,12 @@ def is_since(release: Release | None, change: Release) -> bool:
     return release is not None and release >= change
 
 
+def effective_min_isr(min_insync_replicas: int, replicas: int, *, is_capped: bool) -> int:
+    """Return how many members the ISR of a partition needs for a write with acks=all. `is_capped`
+    is false before the release `CAPS_MIN_ISR`."""
+    return min(min_insync_replicas, replicas) if is_capped else min_insync_replicas
+
+
 def first_group_epoch(release: Release | None) -> int:
     """Return the epoch that the first member of a new consumer or share group gets."""
     return 1 if is_before(release, STARTS_GROUPS_AT_EPOCH_1) else 2

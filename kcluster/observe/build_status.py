@@ -18,6 +18,13 @@ from kcluster.basics import clock
 from kcluster.basics.addresses import format_address
 from kcluster.basics.partitions import topic_id_text
 from kcluster.basics.process_ids import COORDINATOR
+from kcluster.config.releases import (
+    CAPS_MIN_ISR,
+    LIKE_KAFKA,
+    effective_min_isr,
+    is_before,
+    parse_release,
+)
 from kcluster.core.metadata import records
 from kcluster.core.metadata.image import (
     BROKER_RESOURCE,
@@ -78,6 +85,7 @@ class BrokerReport(msgspec.Struct, eq=False):
     """Partitions whose replica has changed since the last snapshot."""
     losses: list[str] = []
     transaction_report: monitoring.TransactionReport | None = None
+    awaits_confirmation: bool = False
 
     def update(self, message: monitoring.Replicas) -> None:
         """Apply the broker's response, or the changes that it has pushed to a watcher."""
@@ -93,6 +101,7 @@ class BrokerReport(msgspec.Struct, eq=False):
         self.counters = message.counters
         self.transactions = message.transactions
         self.transaction_report = message.transaction_report
+        self.awaits_confirmation = message.awaits_confirmation
         self.is_current = True
 
 
@@ -290,6 +299,7 @@ class PartitionStatusCache:
         """The metadata of each partition, in the order of `statuses`."""
         self._min_isr: dict[str, int] = {}
         """`min.insync.replicas` of each topic."""
+        self._caps_min_isr = True
         self._statuses: dict[Key, PartitionStatus] = {}
         self._open: set[Key] = set()
         """Partitions with an open transaction: their status also depends on its age."""
@@ -362,6 +372,7 @@ class PartitionStatusCache:
         }
         moved = {name for name, value in min_isr.items() if self._min_isr.get(name) != value}
         self._min_isr = min_isr
+        self._caps_min_isr = not is_before(parse_release(options.get(LIKE_KAFKA, "")), CAPS_MIN_ISR)
         for key in before.keys() - self._states.keys():
             self._statuses.pop(key, None)
         states = self._states.items()
@@ -412,7 +423,9 @@ class PartitionStatusCache:
             removing=state.removing,
             last_stable_offset=last_stable_offset(leader),
             held_back=find_blocking_transaction(leader, transactions, hanging_offsets, now_ms),
-            min_isr=min(self._min_isr[topic], len(state.replicas)),
+            min_isr=effective_min_isr(
+                self._min_isr[topic], len(state.replicas), is_capped=self._caps_min_isr
+            ),
             last_known_elr=sorted(state.last_known_elr),
             stalled_by=live_leader.stalled_by if live_leader else [],
             throttled=live_leader.throttled if live_leader else [],
@@ -497,8 +510,10 @@ def _broker_status(
     replicas = report.replicas.values() if report is not None else None
     disk_used, disk_free = _disk_usage(info.data_dir)
     counters = None
+    awaits_confirmation = False
     if report is not None and report.is_current:
         counters = report.counters
+        awaits_confirmation = report.awaits_confirmation
     unrecovered_bytes = None
     recovered_percent = None
     if info.recovered is not None:
@@ -541,6 +556,8 @@ def _broker_status(
         drops_clients=info.drops_clients,
         is_silent=is_silent,
         is_suspended=is_silent and process_table.is_suspended(info.state.pid),
+        awaits_confirmation=awaits_confirmation,
+        delayed_until_ms=info.delayed_until_ms,
     )
 
 

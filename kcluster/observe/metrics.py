@@ -154,10 +154,10 @@ def _broker_metrics(snapshot: ClusterSnapshot) -> Iterator[Metric]:
         lambda b: under.count(b.id),
     )
     # As in Kafka's `Partition.isUnderMinIsr` and `isAtMinIsr`, only the leader counts a partition,
-    # and `min_isr` is at most the number of replicas (`effectiveMinIsr`).
+    # and both use the effective minimum (`effectiveMinIsr`).
     below_min = [p.leader for p in snapshot.partitions if p.is_below_min_isr]
     at_min = [p.leader for p in snapshot.partitions if len(p.isr) == p.min_isr]
-    minimum = "min.insync.replicas, or the number of replicas if that is smaller"
+    minimum = "min.insync.replicas, which Kafka 3.7 and later cap at the number of replicas"
     yield gauge(
         f"{manager}_underminisrpartitioncount",
         f"Partitions that the broker leads and whose ISR is smaller than {minimum}",

@@ -19,7 +19,7 @@ from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core import traces as t
 from kcluster.core.traces import ControllerCause
 from kcluster.observe import event_traces as e
-from kcluster.observe.diagnosis.problems import without_hanging_transactions
+from kcluster.observe.diagnosis.problems import without_topic_problems
 from kcluster.observe.down_processes import DownProcesses
 from kcluster.observe.event_traces import trace_of
 from kcluster.observe.failover_timeline import KilledProcess, Timeline
@@ -257,7 +257,7 @@ class OutageTracker:
         if self._middle is None or snapshot.at_ms - self._middle.at_ms >= BEFORE_MS:
             self._earlier = self._middle
             self._middle = snapshot
-        if without_hanging_transactions(snapshot).is_healthy:
+        if without_topic_problems(snapshot).is_healthy:
             self._end_quiet_outages(snapshot)
 
     def _end_quiet_outages(self, snapshot: ClusterSnapshot) -> None:

@@ -86,8 +86,8 @@ class PartitionStatus(msgspec.Struct, frozen=True, gc=False):
     """The transaction that keeps the last stable offset from rising, if the offset has been held
     back for a second or longer."""
     min_isr: int = 1
-    """`min.insync.replicas` of the topic. With fewer replicas in the ISR, producers with acks=all
-    are refused."""
+    """`min.insync.replicas` of the topic, capped at the number of replicas as in Kafka 3.7 and
+    later. With fewer replicas in the ISR, producers with acks=all are refused."""
     last_known_elr: list[int] = []
     """The replicas that were in sync until they may have lost records (KIP-966)."""
     stalled_by: list[int] = []
@@ -221,6 +221,12 @@ class BrokerStatus(msgspec.Struct, frozen=True):
     `external.silent` instead."""
     is_suspended: bool = False
     """Whether the broker is silent because of a SIGSTOP that no `pause-broker` has sent."""
+    awaits_confirmation: bool = False
+    """Whether the broker serves no clients, because it has stalled for longer than its session and
+    the coordinator has not yet confirmed its registration."""
+    delayed_until_ms: int = 0
+    """Wall clock time until which the last delay of a disk fault that has ended may block the
+    broker; 0 if it has had no such fault."""
 
     @property
     def has_responded(self) -> bool:

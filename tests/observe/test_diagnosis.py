@@ -7,7 +7,12 @@ from msgspec.structs import replace
 
 from kcluster.observe.diagnosis import texts
 from kcluster.observe.diagnosis.availability import describe_availability
-from kcluster.observe.diagnosis.problems import diagnose, way_back, with_health
+from kcluster.observe.diagnosis.problems import (
+    diagnose,
+    way_back,
+    with_health,
+    without_topic_problems,
+)
 from kcluster.observe.snapshot import (
     BrokerStatus,
     ClusterSnapshot,
@@ -256,3 +261,18 @@ def test_a_throttle_gets_a_step_unless_it_only_slows_down_a_reassignment(adding,
 def test_a_reassignment_is_a_problem_while_writes_wait_for_its_replicas() -> None:
     snapshot = cluster(isr=[1], adding=[2, 3], throttled=[2, 3], min_isr=2)
     assert (snapshot.health, steps(snapshot)) == ("degraded", ["reassign --throttle none"])
+
+
+def test_a_leader_that_awaits_the_dead_coordinator_serves_nobody() -> None:
+    snapshot = cluster({1: {"awaits_confirmation": True}}, coordinator={"state": "killed"})
+    assert "broker 1 serves no clients" in snapshot.problems[1]
+    effect = next(describe_availability(snapshot))
+    assert effect.startswith("writes and reads get no response: t-0")
+    assert steps(snapshot) == ["start-broker --coordinator"]
+
+
+def test_too_few_replicas_for_min_isr_are_a_problem_that_holds_up_no_recovery() -> None:
+    snapshot = cluster(min_isr=4)
+    assert snapshot.problems == ["1 partition with fewer replicas than min.insync.replicas"]
+    assert "lower min.insync.replicas of t or add replicas" in advice(snapshot)
+    assert without_topic_problems(snapshot).is_healthy

@@ -106,6 +106,11 @@ def test_the_disk_is_not_blamed_right_after_a_fault_has_ended() -> None:
     assert advice(silent(fault_ended_ms=59_000)).endswith("needs no command")
 
 
+@pytest.mark.parametrize(("until_ms", "end"), [(61_000, "needs no command"), (50_000, CHECK)])
+def test_the_disk_is_blamed_only_after_the_last_delay_of_a_fault(until_ms, end) -> None:
+    assert advice(silent({"delayed_until_ms": until_ms}, fault_ended_ms=40_000)).endswith(end)
+
+
 def test_a_broker_that_another_program_has_suspended_is_restarted() -> None:
     snapshot = silent({"is_suspended": True, "is_fenced": True})
     assert steps(snapshot) == ["restart-broker 1"]

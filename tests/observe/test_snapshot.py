@@ -115,6 +115,26 @@ def test_a_broker_has_the_largest_lag_and_the_sum_of_the_lags_of_its_replicas() 
     assert totals.outside_isr == {2: 2}
 
 
+@pytest.mark.parametrize(("release", "min_isr"), [("", 1), ("3.7", 1), ("3.6", 2)])
+def test_min_isr_is_capped_at_the_number_of_replicas_since_kafka_3_7(release, min_isr) -> None:
+    image = ClusterImage()
+    image.replay(TopicCreated("wide", TOPIC_ID))
+    image.replay(
+        PartitionChanged(
+            topic_id=TOPIC_ID,
+            partition=0,
+            replicas=[1],
+            isr=[1],
+            leader=1,
+            leader_epoch=0,
+            partition_epoch=0,
+        )
+    )
+    cache = PartitionStatusCache()
+    cache.update(image, {}, 0, {"min.insync.replicas": "2", "like.kafka": release})
+    assert [partition.min_isr for partition in cache.statuses] == [min_isr]
+
+
 def test_the_old_log_of_a_dead_broker_is_no_replica_of_a_new_topic_of_that_name() -> None:
     reports = {2: BrokerReport({})}
     reports[2].update(pushed(2, (0, 1700)))

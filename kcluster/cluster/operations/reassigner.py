@@ -22,7 +22,7 @@ from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kcluster.errors import ApiError, ErrorCode, UsageError
 from kcluster.observe.build_status import build_snapshot, request_broker_reports
-from kcluster.observe.diagnosis.problems import diagnose, without_hanging_transactions
+from kcluster.observe.diagnosis.problems import diagnose, without_topic_problems
 from kcluster.observe.diagnosis.texts import explain_problems
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.supervisor_client.control import SupervisorExited
@@ -291,7 +291,7 @@ class Reassigner:
         count = pluralize(len(ongoing), "partition")
         what = f"{count} not yet reassigned after {format_duration(timeout_ms)}"
         hint = f"kcluster reassign --wait -c {self.cluster}, or --cancel"
-        snapshot = without_hanging_transactions(self._connections.snapshot())
+        snapshot = without_topic_problems(self._connections.snapshot())
         if any(problem.steps or problem.needs_user for problem in diagnose(snapshot)):
             problems, steps = explain_problems(snapshot)
             return ClusterTimeout(what, f"{why}; {problems}", f"{steps} && {hint}")

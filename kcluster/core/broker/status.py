@@ -65,6 +65,7 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
     _sent_counters: monitoring.BrokerCounters | None = None
     _sent_transactions: list[monitoring.CoordinatedTransaction] = []
     _sent_transaction_report: monitoring.TransactionReport | None = None
+    _sent_awaits_confirmation: bool = False
 
     @property
     def events(self) -> EventHandlers:
@@ -170,12 +171,14 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
             counters == self._sent_counters
             and transactions == self._sent_transactions
             and transaction_report == self._sent_transaction_report
+            and self._state.awaits_confirmation == self._sent_awaits_confirmation
         )
         if is_same and not changed and not removed_partitions:
             return
         self._sent_counters = counters
         self._sent_transactions = transactions
         self._sent_transaction_report = transaction_report
+        self._sent_awaits_confirmation = self._state.awaits_confirmation
         for source in sources:
             request, number = self._watchers.next_message_number(source)
             status = self._status_message(
@@ -242,6 +245,7 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
             counters=counters,
             transactions=transactions,
             transaction_report=transaction_report,
+            awaits_confirmation=state.awaits_confirmation,
         )
 
     def _open_transactions(self, turn: Turn) -> list[monitoring.CoordinatedTransaction]:

@@ -31,6 +31,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
+from kcluster.config.releases import effective_min_isr
 from kcluster.core.purgatory import OffsetWaitQueue
 from kcluster.core.replication.follower_progress import NEVER, FollowerProgress
 from kcluster.core.turn import Buffer
@@ -135,11 +136,9 @@ class LeaderState:
     @property
     def effective_min_isr(self) -> int:
         """How many members the ISR needs for a write with acks=all."""
-        min_insync_replicas = self.log.config.min_insync_replicas
-        return (
-            min(min_insync_replicas, len(self.replicas))
-            if self.log.config.caps_min_isr
-            else min_insync_replicas
+        config = self.log.config
+        return effective_min_isr(
+            config.min_insync_replicas, len(self.replicas), is_capped=config.caps_min_isr
         )
 
     @property

@@ -26,16 +26,34 @@ class Effect(NamedTuple):
     why: str
 
 
+class _ImpairedBrokers(NamedTuple):
+    """The ids of the brokers that do not work in full, by the reason."""
+
+    down: set[int]
+    cut_off: set[int]
+    """They run, but do not reach the coordinator."""
+    dropping: set[int]
+    """Their responses do not reach clients."""
+    silent: set[int]
+    """They respond to nobody."""
+    unconfirmed: set[int]
+    """They hold back requests until the coordinator has confirmed their registration (INV-19)."""
+
+
 def find_effects(snapshot: ClusterSnapshot) -> dict[Effect, list[PartitionStatus]]:
     """Return the partitions of a cluster on this machine whose requests fail or wait."""
     down = _down_ids(snapshot)
     links = {fault.number for fault in snapshot.faults if fault.kind == "link"}
-    cut_off = {b.id for b in snapshot.brokers if links.intersection(b.disabling_faults)} - down
-    dropping = {broker.id for broker in snapshot.brokers if broker.drops_clients}
-    silent = {broker.id for broker in snapshot.brokers if broker.is_silent}
+    brokers = _ImpairedBrokers(
+        down=down,
+        cut_off={b.id for b in snapshot.brokers if links.intersection(b.disabling_faults)} - down,
+        dropping={broker.id for broker in snapshot.brokers if broker.drops_clients},
+        silent={broker.id for broker in snapshot.brokers if broker.is_silent},
+        unconfirmed={broker.id for broker in snapshot.brokers if broker.awaits_confirmation},
+    )
     by_effect: dict[Effect, list[PartitionStatus]] = {}
     for partition in snapshot.partitions:
-        if effect := _find_effect(partition, down, cut_off, dropping, silent):
+        if effect := _find_effect(partition, brokers):
             by_effect.setdefault(effect, []).append(partition)
     return by_effect
 
@@ -71,36 +89,32 @@ def describe_availability(snapshot: ClusterSnapshot, most: int = NAMED_MAX) -> I
         yield "each partition has a leader and enough in-sync replicas for writes with acks=all"
 
 
-def _find_effect(
-    partition: PartitionStatus,
-    down: set[int],
-    cut_off: set[int],
-    dropping: set[int],
-    silent: set[int],
-) -> Effect | None:
-    """Return what happens to the requests for a partition and why, or None if they succeed. The
-    brokers in `cut_off` run, but do not reach the coordinator. Those in `dropping` do not
-    reach clients, and those in `silent` respond to nobody."""
+def _find_effect(partition: PartitionStatus, brokers: _ImpairedBrokers) -> Effect | None:
+    """Return what happens to the requests for a partition and why, or None if they succeed."""
     failed = {replica.broker for replica in partition.replicas if replica.role == "offline"}
-    if partition.is_offline and any(replica.broker in cut_off for replica in partition.replicas):
+    if partition.is_offline and any(
+        replica.broker in brokers.cut_off for replica in partition.replicas
+    ):
         why = "because there is no leader, but a broker that is cut off may still act as one"
         return Effect("writes and reads may be refused", why)
     if partition.is_offline:
         return Effect("writes and reads are refused", "because there is no leader")
-    if partition.leader in down:
+    if partition.leader in brokers.down:
         return Effect("writes and reads get no response", "whose leader does not run")
-    if partition.leader in dropping:
+    if partition.leader in brokers.dropping:
         return Effect("writes and reads get no response", "whose leader is cut off from clients")
-    if partition.leader in silent:
+    if partition.leader in brokers.silent:
         return Effect("writes and reads get no response", "whose leader does not respond")
+    if partition.leader in brokers.unconfirmed:
+        return Effect("writes and reads get no response", "whose leader waits for the coordinator")
     if partition.leader in failed:
         return Effect("writes and reads are refused", "because the log of the leader has failed")
     if partition.is_below_min_isr:
         why = f"because the ISR is smaller than min.insync.replicas={partition.min_isr}"
         return Effect("writes with acks=all are refused", why)
-    if down.intersection(partition.isr):
+    if brokers.down.intersection(partition.isr):
         return Effect("writes with acks=all wait", "whose ISR has a broker that is down")
-    if silent.intersection(partition.isr):
+    if brokers.silent.intersection(partition.isr):
         return Effect("writes with acks=all wait", "whose ISR has a broker that does not respond")
     if failed.intersection(partition.isr):
         return Effect("writes with acks=all wait", "whose ISR has a log that has failed")

@@ -11,11 +11,19 @@ import msgspec
 from kcluster.basics.addresses import format_address
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.basics.wording import broker_names, join_with_and, pluralize, printable, state_phrase
-from kcluster.observe.diagnosis.availability import partition_names
+from kcluster.basics.wording import (
+    broker_names,
+    join_truncated,
+    join_with_and,
+    pluralize,
+    printable,
+    state_phrase,
+)
+from kcluster.observe.diagnosis.availability import NAMED_MAX, partition_names
 from kcluster.observe.diagnosis.steps import Action, Step, merge_steps
 from kcluster.observe.resource_shortages import shortage_texts
 from kcluster.observe.snapshot import (
+    MIN_ISR,
     BrokerStatus,
     ClusterSnapshot,
     CoordinatorStatus,
@@ -41,6 +49,9 @@ class Kind(enum.Enum):
     SHORTAGE = enum.auto()
     FAILED_LOGS = enum.auto()
     UNDER_REPLICATED = enum.auto()
+    TOO_FEW_REPLICAS = enum.auto()
+    """A partition has fewer replicas than `min.insync.replicas`, with which Kafka before 3.7
+    refuses all writes with acks=all."""
     REGISTRY = enum.auto()
     NO_METADATA = enum.auto()
     MISSING_PACKAGES = enum.auto()
@@ -87,12 +98,15 @@ def way_back(problems: Iterable[Problem]) -> list[Step]:
     return merge_steps(step for problem in problems for step in problem.steps)
 
 
-def without_hanging_transactions(snapshot: ClusterSnapshot) -> ClusterSnapshot:
+def without_topic_problems(snapshot: ClusterSnapshot) -> ClusterSnapshot:
     """Return the snapshot for a caller that waits for processes or replicas. A hanging transaction
-    holds up neither."""
-    if not any(partition.hanging_offsets for partition in snapshot.partitions):
+    holds up neither, nor does a `min.insync.replicas` above the number of replicas."""
+    if not any(p.hanging_offsets or len(p.replicas) < p.min_isr for p in snapshot.partitions):
         return snapshot
-    partitions = [msgspec.structs.replace(p, hanging_offsets=[]) for p in snapshot.partitions]
+    partitions = [
+        msgspec.structs.replace(p, hanging_offsets=[], min_isr=min(p.min_isr, len(p.replicas)))
+        for p in snapshot.partitions
+    ]
     return with_health(msgspec.structs.replace(snapshot, partitions=partitions))
 
 
@@ -159,6 +173,7 @@ class _Diagnosis:
             text = f"{logs}: {partition.tp} on broker {replica.broker}: {replica.problem}"
             yield Problem(Kind.FAILED_LOGS, text, steps=self.steps_for(self._with_failed_logs))
         yield from self._replication()
+        yield from self._too_few_replicas()
         if self._is_local:
             yield from self._surroundings()
 
@@ -256,6 +271,9 @@ class _Diagnosis:
             numbers = join_with_and(sorted({*faults, *broker.disabling_faults}))
             waits_for = f"the end of fault {numbers}"
             return msgspec.structs.replace(problem, text=text, waits_for=waits_for)
+        if self._snapshot.at_ms - broker.delayed_until_ms < AFTER_FAULT_MS:
+            waits_for = "the last delay of a disk fault that has ended"
+            return msgspec.structs.replace(problem, text=text, waits_for=waits_for)
         if self._snapshot.at_ms - self._snapshot.fault_ended_ms < AFTER_FAULT_MS:
             return msgspec.structs.replace(problem, text=text)
         return msgspec.structs.replace(
@@ -283,7 +301,11 @@ class _Diagnosis:
             return ""
         if broker.is_fenced is not False:
             return "is fenced"
-        return f"{SILENT}: see its log" if broker.is_silent else ""
+        if broker.is_silent:
+            return f"{SILENT}: see its log"
+        if broker.awaits_confirmation:
+            return "serves no clients, because it has stalled for longer than its session"
+        return ""
 
     def _describe_obstacle(self, id: int) -> str:
         """Return what keeps a process from working, apart from its own state."""
@@ -390,6 +412,16 @@ class _Diagnosis:
         if throttled := {id for p, ids in lacking for id in p.throttled if id in ids}:
             text = f"a replication throttle holds back {broker_names(throttled)}"
             yield Problem(Kind.THROTTLE, text, steps=[Step(Action.UNTHROTTLE)])
+
+    def _too_few_replicas(self) -> Iterator[Problem]:
+        if small := [p for p in self._snapshot.partitions if len(p.replicas) < p.min_isr]:
+            topics = join_truncated(dict.fromkeys(p.topic for p in small), NAMED_MAX)
+            yield Problem(
+                kind=Kind.TOO_FEW_REPLICAS,
+                text=f"{pluralize(len(small), 'partition')} with fewer replicas than {MIN_ISR}",
+                needs_user=True,
+                user_task=f"lower {MIN_ISR} of {topics} or add replicas",
+            )
 
     def find_stalls(self, causes: Sequence[Problem]) -> Iterator[Problem]:
         """Yield the high watermarks that stand still. `causes` are all other problems."""

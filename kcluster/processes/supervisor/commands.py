@@ -172,6 +172,7 @@ class CommandHandler:
                     drops_clients=supervisor.faults.drops_clients(id),
                     comes_back=supervisor.comes_back(id),
                     has_got_sigkill=process.has_got_sigkill,
+                    delayed_until_ms=supervisor.faults.delayed_until_ms.get(id, 0),
                 )
             )
         return c.Description(

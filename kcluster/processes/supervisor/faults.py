@@ -67,6 +67,8 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
     """The number of the newest fault; 0 before the first."""
     ended_ms: int = 0
     """Wall clock time at which a fault has last ended."""
+    delayed_until_ms: dict[int, int] = {}
+    """For each process, the wall clock time until which an ended disk fault may block it."""
     _active: dict[int, TrackedFault] = {}
     """The active faults, by their numbers."""
     _ended: dict[int, TrackedFault] = {}
@@ -152,8 +154,17 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
             self.record_event(trace, f"{reason}: {fault.text}")
         if ended:
             self.ended_ms = wall_ms()
+            self._note_last_delays(ended)
             self.send_changed_faults()
         return ended
+
+    def _note_last_delays(self, ended: list[TrackedFault]) -> None:
+        """A process learns of the end of a disk fault after at most one more delay, to which all
+        its disk faults add up (`world/disk_faults.py`)."""
+        for id in self.processes:
+            if ended_ms := _disk_delay_ms(ended, id):
+                until_ms = self.ended_ms + ended_ms + _disk_delay_ms(self._active.values(), id)
+                self.delayed_until_ms[id] = max(until_ms, self.delayed_until_ms.get(id, 0))
 
     def end_all(self, event: type[FaultHealed | FaultEnded], reason: str) -> list[TrackedFault]:
         return self.end(list(self._active), event, reason)
@@ -203,3 +214,12 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
             lambda p: p.state != "running" or p.faults is None or p.faults_set >= p.faults.revision,
             monotonic_ms() + CONFIRM_MS,
         )
+
+
+def _disk_delay_ms(faults: Iterable[TrackedFault], id: int) -> int:
+    """Return by how much these faults together delay a write of a process."""
+    return sum(
+        tracked.fault.delay_ms
+        for tracked in faults
+        if isinstance(tracked.fault, DiskFault) and tracked.fault.is_applied_by(id)
+    )

@@ -342,6 +342,8 @@ class ProcessInfo(msgspec.Struct, frozen=True):
     """Whether the process runs, or will run without a command."""
     has_got_sigkill: bool = False
     """Whether the process has been sent SIGKILL, and has not exited yet."""
+    delayed_until_ms: int = 0
+    """See `BrokerStatus.delayed_until_ms`."""
 
 
 class RegistryStatus(msgspec.Struct, frozen=True):

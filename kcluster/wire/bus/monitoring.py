@@ -133,6 +133,8 @@ class Replicas(msgspec.Struct, frozen=True, tag=True, omit_defaults=True):
     followers: list[FollowerState] = []
     """See `DescribeReplicas.followers_of`."""
     transaction_report: TransactionReport | None = None
+    awaits_confirmation: bool = False
+    """Whether the broker serves no clients until the controller has confirmed it (INV-19)."""
 
 
 class Watch(msgspec.Struct, frozen=True, tag=True):

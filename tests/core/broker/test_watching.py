@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core.broker.connections import BUS_CLIENT_MS
 from kcluster.core.metadata import records as r
-from kcluster.core.state_watchers import WATCHERS_MAX
+from kcluster.core.state_watchers import WATCHERS_MAX, WatchersDue
+from kcluster.core.turn import ProcessStalled
 from kcluster.wire.bus import monitoring
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
@@ -180,3 +182,16 @@ def test_below_the_minimal_isr_the_high_watermark_waits_for_the_other_replicas()
     harness = replicated([1, 2], isr=[1], **{"min.insync.replicas": "2"})
     harness[1].send_request(produce(b"a", acks=1), 9)
     assert reported_stalls(harness, 11)[-1] == [2]
+
+
+def test_a_watcher_learns_that_a_stalled_broker_awaits_the_controller() -> None:
+    harness, broker = watched()
+    harness.wait(260)
+    broker.take_messages(bus.Heartbeat)
+    broker.run(ProcessStalled(5000))
+    [heartbeat] = broker.take_messages(bus.Heartbeat)
+    broker.run(WatchersDue())
+    assert replica_reports(broker)[-1].awaits_confirmation
+    broker.receive(COORDINATOR, bus.HeartbeatReply(broker.core.epoch, heartbeat.nonce, False))
+    broker.run(WatchersDue())
+    assert not replica_reports(broker)[-1].awaits_confirmation

@@ -145,6 +145,7 @@ CHOSEN = [
     Case(parse_faults("kill_1 kill_2 kill_3 start_1")),
     Case(parse_faults("power_1 power_2 power_3 power_coordinator")),
     Case(parse_faults("disk_coordinator restart_2")),
+    Case(parse_faults("kill_coordinator pause_1 resume_1"), is_patient=True),
     Case(parse_faults("kill_2"), unable_to_start=("2",)),
     Case(parse_faults("kill_2 kill_coordinator"), unable_to_start=(COORDINATOR,)),
     Case(ALL_KILLED, unable_to_start=("3",)),

@@ -20,7 +20,7 @@ from kcluster.observe.diagnosis.problems import (
     Kind,
     diagnose,
     way_back,
-    without_hanging_transactions,
+    without_topic_problems,
 )
 from kcluster.processes.worker import Interrupts
 from kcluster.supervisor_client.cleanup import clean_up_logs
@@ -88,7 +88,7 @@ def _give_up_on_repair(load: CheckedLoad, cluster: str) -> list[int]:
     reason for its report. Return the ids of the brokers that stay down."""
     try:
         with connect(cluster) as control, BusClient() as servers:
-            snapshot = without_hanging_transactions(request_snapshot(control, servers))
+            snapshot = without_topic_problems(request_snapshot(control, servers))
     except KclusterError:
         return []
     problems = diagnose(snapshot)
