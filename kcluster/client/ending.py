@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import threading
 from typing import TYPE_CHECKING, Any
 
 from kcluster.client.runners import interrupts
@@ -23,24 +24,39 @@ class _Work:
     is left by then, so the interruptions are counted."""
 
     def __init__(self, task: asyncio.Task[Any] | None) -> None:
+        self._thread = threading.current_thread()
         self._task = task
-        self._is_in_main_thread = interrupts.is_main_thread()
-        self._interruptions_before = self._count_interruptions()
+        self._signals_before = interrupts.count_interruptions()
+        self._cancellations_before = 0 if task is None else task.cancelling()
         self._uncaught_before = _last_uncaught_exception()
 
-    def _count_interruptions(self) -> int:
-        signals = interrupts.count_interruptions() if self._is_in_main_thread else 0
-        return signals + (0 if self._task is None else self._task.cancelling())
-
     def is_unfinished(self, closing_task: asyncio.Task[Any] | None) -> bool:
-        # A task that still runs may be at work, or in `finally` with an exception that only it
-        # sees, as when it awaits `shield(consumer.close())`.
-        task = self._task
-        is_elsewhere = task is not None and task is not closing_task and not task.done()
         has_failed = _last_uncaught_exception() not in (None, self._uncaught_before)
-        return (
-            is_elsewhere or has_failed or self._count_interruptions() > self._interruptions_before
-        )
+        return has_failed or self._is_cut_off_by_signal() or self._is_task_unfinished(closing_task)
+
+    def _is_cut_off_by_signal(self) -> bool:
+        """A signal interrupts only the main thread. The work of another thread is cut off if the
+        main thread then closes the consumer without waiting for that thread."""
+        if interrupts.count_interruptions() <= self._signals_before:
+            return False
+        is_abandoned = interrupts.is_main_thread() and self._thread.is_alive()
+        return is_abandoned or self._thread is threading.main_thread()
+
+    def _is_task_unfinished(self, closing_task: asyncio.Task[Any] | None) -> bool:
+        task = self._task
+        if task is None:
+            return False
+        if task.cancelling() > self._cancellations_before:
+            return True
+        if task is closing_task:
+            return False
+        # A task that still runs may be at work, or in `finally` with an exception that only it
+        # sees, as when it awaits `shield(close())`. A task that has failed keeps its stack; calling
+        # `task.exception()` would keep asyncio from logging an exception that nobody retrieves.
+        if not task.done() or task.get_stack(limit=1):
+            return True
+        # The task may only have polled for the closing one, as in `wait_for(consumer.poll(), 5)`.
+        return closing_task is not None and closing_task.cancelling() > 0
 
 
 class ClientEnding:

@@ -230,11 +230,29 @@ atexit.register(consumer.close)
 raise ValueError(consumer.poll(timeout=30)[0])
 """
 
+ABANDONED = """
+import signal, threading
+signal.signal(signal.SIGINT, signal.default_int_handler)
+consumer = kcluster.Consumer(bootstrap, "orders", group_id="orders")
+
+def work():
+    assert consumer.poll(timeout=30)
+    signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+    threading.Event().wait()
+
+try:
+    threading.Thread(target=work, daemon=True).start()
+    threading.Event().wait()
+except KeyboardInterrupt:
+    pass
+consumer.close()
+"""
+
 
 @pytest.mark.parametrize(
     "code",
-    [*(WORKER.format(interrupt=line) for line in CAUGHT_INTERRUPTS.values()), DYING],
-    ids=[*CAUGHT_INTERRUPTS, "atexit"],
+    [*(WORKER.format(interrupt=line) for line in CAUGHT_INTERRUPTS.values()), DYING, ABANDONED],
+    ids=[*CAUGHT_INTERRUPTS, "atexit", "thread"],
 )
 def test_an_interrupted_poll_is_not_committed_later(cluster: Cluster, code: str) -> None:
     cluster.topic("orders", num_partitions=1).send("book")
@@ -243,22 +261,29 @@ def test_an_interrupted_poll_is_not_committed_later(cluster: Cluster, code: str)
     assert committed_offset(cluster, "orders") == 0
 
 
-@pytest.mark.parametrize("way", ["cancelled", "shielded", "finished"])
+@pytest.mark.parametrize("way", ["cancelled", "shielded", "failed", "helper", "finished"])
 def test_an_async_consumer_knows_whether_its_task_has_finished(cluster: Cluster, way: str) -> None:
     cluster.topic("orders", num_partitions=1).send("book")
+
+    async def catch_cancellation() -> None:
+        asyncio.current_task().cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
 
     async def work(consumer) -> None:
         assert await consumer.poll(timeout=30)
         if way == "cancelled":
-            asyncio.current_task().cancel()
-            with contextlib.suppress(asyncio.CancelledError):
-                await asyncio.Event().wait()
+            await catch_cancellation()
         elif way == "shielded":
             await asyncio.shield(consumer.close())
+        elif way == "failed":
+            raise ValueError(way)
 
     async def main() -> None:
         async with AsyncConsumer(cluster.bootstrap, "orders", group_id="orders") as consumer:
-            await asyncio.create_task(work(consumer))
+            await asyncio.gather(work(consumer), return_exceptions=way == "failed")
+            if way == "helper":
+                await catch_cancellation()
 
     asyncio.run(main())
     assert committed_offset(cluster, "orders") == (way == "finished")
@@ -274,6 +299,46 @@ def test_another_thread_can_close_an_async_producer(cluster: Cluster) -> None:
 
     asyncio.run(main())
     assert stored_values(cluster, "orders") == [b"book"]
+
+
+LOOP_IN_THREAD = """
+import asyncio, threading
+loop = asyncio.new_event_loop()
+threading.Thread(target=loop.run_forever, daemon=True).start()
+
+async def send():
+    producer = kcluster.AsyncProducer(bootstrap, linger_ms=60_000)
+    await producer.send("orders", "book")
+    return producer
+
+producer = asyncio.run_coroutine_threadsafe(send(), loop).result()
+loop.call_soon_threadsafe({callback})
+"""
+
+
+@pytest.mark.parametrize("callback", ["loop.stop", "threading.Event().wait"])
+def test_a_stopped_or_blocked_loop_does_not_hold_up_the_end(cluster: Cluster, callback) -> None:
+    cluster.topic("orders", num_partitions=1)
+    done = run_program(cluster, LOOP_IN_THREAD.format(callback=callback))
+    assert (done.returncode, done.stderr) == (0, "")
+    assert stored_values(cluster, "orders") == [b"book"]
+
+
+CHAINED = """
+import signal, threading
+consumer = kcluster.Consumer(bootstrap, "orders")
+signal.signal(signal.SIGTERM, lambda *_: print("first", flush=True))
+consumer.topics()
+first = signal.getsignal(signal.SIGTERM)
+signal.signal(signal.SIGTERM, lambda *arguments: (first(*arguments), os._exit(0)))
+threading.Timer(0.3, os.kill, (os.getpid(), signal.SIGTERM)).start()
+consumer.poll(timeout=30)
+"""
+
+
+def test_a_signal_handler_can_call_the_previous_one(cluster: Cluster) -> None:
+    cluster.topic("orders", num_partitions=1)
+    assert run_program(cluster, CHAINED).stdout == "first\n"
 
 
 def test_clients_inside_an_except_clause_end_normally(cluster: Cluster) -> None:

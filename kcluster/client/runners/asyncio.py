@@ -11,8 +11,10 @@ of its callbacks.
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 import contextlib
 import threading
+import time
 from typing import Any, Final, TypeVar
 
 from kcluster.basics import clock
@@ -34,6 +36,9 @@ T = TypeVar("T")
 TURN_S: Final = 0.005
 """After this time, a coroutine lets the event loop run although it has nothing to wait for."""
 
+UNRESPONSIVE_S: Final = 1.0
+"""After this time, a thread that closes a client no longer waits for a blocked event loop."""
+
 
 class AsyncRunner(ClientRunner):
     """The base class of clients whose methods are coroutines. A client belongs to the event loop in
@@ -53,6 +58,8 @@ class AsyncRunner(ClientRunner):
         self._refusal: AuthenticationFailed | None = None
         """Why a broker has refused this client, until a method has raised it."""
         self._is_step_due = False
+        self._is_driven_by_caller = False
+        """Whether `_run_blocking` does the I/O, which the event loop then has to leave alone."""
         self._turn_due_s = clock.monotonic() + TURN_S
         self._descriptor = transport.fileno()
         self._loop.add_reader(self._descriptor, self._on_io_ready)
@@ -123,23 +130,63 @@ class AsyncRunner(ClientRunner):
             self._turn_due_s = clock.monotonic() + TURN_S
 
     def _run_blocking(self, generator: Waiting[None]) -> None:
-        """Run a generator for a caller that cannot await it. Unless the event loop runs in another
-        thread, it is blocked meanwhile, or has ended."""
-        if self._loop.is_running() and threading.get_ident() != self._loop_thread_id:
-            asyncio.run_coroutine_threadsafe(self._run(generator), self._loop).result()
+        """Run a generator for a caller that cannot await it. An event loop in another thread does
+        the work as long as it responds. Any other loop is blocked meanwhile, or has ended."""
+        with contextlib.closing(generator):
+            if threading.get_ident() != self._loop_thread_id and self._run_in_loop(generator):
+                return
+            self._is_driven_by_caller = True
+            try:
+                self._run_without_loop(generator)
+            finally:
+                self._is_driven_by_caller = False
+
+    def _run_in_loop(self, generator: Waiting[None]) -> bool:
+        """Let the event loop of another thread advance a generator to its end. Returns False if
+        the loop stops first, or takes no step for UNRESPONSIVE_S."""
+        while self._loop.is_running():
+            step: concurrent.futures.Future[bool] = concurrent.futures.Future()
+            with contextlib.suppress(RuntimeError):  # The event loop is closed.
+                self._loop.call_soon_threadsafe(self._advance, generator, step)
+            concurrent.futures.wait([step], UNRESPONSIVE_S)
+            if step.cancel():
+                break
+            if step.result():
+                return True
+            time.sleep(TURN_S)
+            self._raise_pending_error()
+        return False
+
+    @mark_interrupt_shielded
+    def _advance(self, generator: Waiting[None], step: concurrent.futures.Future[bool]) -> None:
+        """Advance a generator until it has to wait. The result of `step` is whether it has
+        ended."""
+        if not step.set_running_or_notify_cancel():
             return
+        try:
+            for timeout_ms in generator:
+                if timeout_ms != CALLBACKS:
+                    self._process_io()
+                    step.set_result(False)
+                    return
+                self._run_callbacks()
+        except BaseException as error:  # The caller raises it in its own thread.
+            step.set_exception(error)
+        else:
+            step.set_result(True)
+
+    def _run_without_loop(self, generator: Waiting[None]) -> None:
         task = self._current_task()
         cancellations = 0 if task is None else task.cancelling()
-        with contextlib.closing(generator):
-            for timeout_ms in generator:
-                if timeout_ms == CALLBACKS:
-                    self._run_callbacks()
-                    continue
-                self._raise_pending_error()
-                # `asyncio.run` answers Ctrl-C by cancelling its task, from a signal handler.
-                if task is not None and task.cancelling() > cancellations:
-                    raise asyncio.CancelledError
-                self._driver.step(int(timeout_ms))
+        for timeout_ms in generator:
+            if timeout_ms == CALLBACKS:
+                self._run_callbacks()
+                continue
+            self._raise_pending_error()
+            # `asyncio.run` answers Ctrl-C by cancelling its task, from a signal handler.
+            if task is not None and task.cancelling() > cancellations:
+                raise asyncio.CancelledError
+            self._driver.step(int(timeout_ms))
 
     def _send_soon(self) -> None:
         """Schedule the state machine's pending requests to be sent in the next iteration of the
@@ -160,7 +207,7 @@ class AsyncRunner(ClientRunner):
         """Send and receive what is possible without waiting. Returns whether anything was sent or
         received; all waiting methods are then woken."""
         self._is_step_due = False
-        if self._failure is not None:
+        if self._failure is not None or self._is_driven_by_caller:
             return False
         has_changed = False
         transport = self._transport

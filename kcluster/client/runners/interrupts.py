@@ -205,7 +205,8 @@ class _DeferringHandler:
     def __call__(self, number: int, frame: FrameType | None) -> None:
         now_s = clock.monotonic()
         is_overdue = any(now_s - deferred.at_s > HELD_S_MAX for deferred in HELD.values())
-        if is_overdue or not _is_in_shielded_call(frame):
+        # Not `frame`: another handler that was deferred may call this one with its old frame.
+        if is_overdue or not _is_in_shielded_call(sys._getframe()):
             HELD.pop(number, None)
             _run_handler(self.handler, number, frame)
             return

@@ -307,7 +307,7 @@ def test_the_end_of_the_input_decides_on_a_transaction(cluster: LiveCluster, top
     assert code == 2 and f"transaction {topic} was aborted" in refused
     result = kcluster("produce", topic, "aborted", "-c", "live", *in_transaction, "--abort")
     assert result.returncode == 0 and f"transaction {topic} aborted" in result.stderr
-    assert consumed(topic).endswith("aborted\n")
+    assert consumed(topic, "--isolation-level", "read_uncommitted").endswith("aborted\n")
     assert consumed(topic, "-g", topic, *READ_COMMITTED) == "committed\n"
 
 
