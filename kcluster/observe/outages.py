@@ -570,7 +570,7 @@ class OutageTracker:
         """The number of in-sync replicas below which producers with acks=all are refused."""
         if self._min_isrs is None:
             partitions = self._last.partitions if self._last else []
-            self._min_isrs = {(p.topic, p.partition): p.min_isr for p in partitions}
+            self._min_isrs = {(p.topic, p.partition): p.capped_min_isr for p in partitions}
         return self._min_isrs.get(tp, 1)
 
     def _busy_partitions(self) -> set[TopicPartition] | None:

@@ -122,7 +122,7 @@ class _Partition:
     def _condition(self, down: DownProcesses) -> Condition | None:
         down_ids = down.since_ns.keys()
         live_replicas = len(self.isr - down_ids)
-        has_min_isr = len(self.isr) >= self.last.min_isr
+        has_min_isr = len(self.isr) >= self.last.capped_min_isr
         state: OutageState
         if self.leader == NO_LEADER or self.leader in down_ids:
             state = "no_leader"

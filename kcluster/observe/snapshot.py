@@ -120,6 +120,11 @@ class PartitionStatus(msgspec.Struct, frozen=True, gc=False):
         return len(self.isr) < self.min_isr and not self.is_offline
 
     @property
+    def capped_min_isr(self) -> int:
+        """`min_isr`, but at most the number of replicas. Only a failure makes the ISR smaller."""
+        return min(self.min_isr, len(self.replicas))
+
+    @property
     def leader_replica(self) -> ReplicaStatus:
         """The status of the leader's replica. Without a leader, this is an empty placeholder with
         the role "down"."""

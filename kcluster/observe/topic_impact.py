@@ -109,7 +109,7 @@ def explain_outage(
     partition = outage.partition
     conditions = [span.condition for span in outage.spans]
     live_replicas = min(condition.live_replicas for condition in conditions)
-    if live_replicas >= partition.min_isr:
+    if live_replicas >= partition.capped_min_isr:
         if any(condition.is_coordinator_down for condition in conditions):
             return "the coordinator was down, so no leader or ISR could change", ""
         return NOT_FENCED, ""

@@ -104,7 +104,7 @@ def without_topic_problems(snapshot: ClusterSnapshot) -> ClusterSnapshot:
     if not any(p.hanging_offsets or len(p.replicas) < p.min_isr for p in snapshot.partitions):
         return snapshot
     partitions = [
-        msgspec.structs.replace(p, hanging_offsets=[], min_isr=min(p.min_isr, len(p.replicas)))
+        msgspec.structs.replace(p, hanging_offsets=[], min_isr=p.capped_min_isr)
         for p in snapshot.partitions
     ]
     return with_health(msgspec.structs.replace(snapshot, partitions=partitions))

@@ -29,6 +29,9 @@ def test_status_names_the_partitions_that_kafka_3_6_refuses_for_too_few_replicas
         assert status.named_after("writes with acks=all are refused") == {"one-0", "one-1", "one-2"}
         assert not status.is_ok
         assert "lower min.insync.replicas of one " in status.text
+        kill = ["kill-broker", "1", "--restart-after", "1s", "--wait", "recovered"]
+        report = cluster.run(*kill, "-c", cluster.name).stdout
+        assert "had no leader" in report and "not over yet" not in report
         cluster.take_step(f"kcluster topic alter one -X min.insync.replicas=1 -c {cluster.name}")
         assert cluster.status().is_ok
         cluster.compare_with_clients()

@@ -121,8 +121,7 @@ def _check_others_can_take_over(run: ProgramRun, broker: int) -> None:
     """Raise TrialNotApplicable if a partition would take no more writes without this broker."""
     for partition in run.cluster.status().partitions:
         others = [replica.broker for replica in partition.replicas if replica.broker != broker]
-        min_isr = max(partition.min_isr, 1)
-        if len(others) < min(min_isr, len(partition.replicas)):
+        if len(others) < max(partition.capped_min_isr, 1):
             raise TrialNotApplicable(f"{partition.topic} has too few replicas without that broker")
 
 
