@@ -40,8 +40,8 @@ def test_status_names_the_partitions_that_kafka_3_6_refuses_for_too_few_replicas
 def test_the_last_delay_of_a_disk_fault_that_has_ended_needs_no_command() -> None:
     with new_cluster() as cluster:
         cluster.compare_with_clients()
-        cluster.take_step(f"kcluster fault disk 2 --slow 15s --for 2s -c {cluster.name}")
-        cluster.write_for(2)
+        cluster.take_step(f"kcluster fault disk 2 --slow 10s --for 3s -c {cluster.name}")
+        cluster.write_for(1)
         status = cluster.status()
         assert "waiting for the last delay of a disk fault that has ended" in status.text
         assert cluster.await_end_of_recovery().is_ok
