@@ -42,8 +42,12 @@ Handler = Callable[[int, FrameType | None], object]
 
 class _DeferredSignal(NamedTuple):
     handler: Handler
-    frame: FrameType | None
     at_s: float
+
+    def run(self, number: int, _frame: FrameType | None) -> None:
+        """Call the handler with the present frame. It may pass its frame on to another wrapped
+        handler, and the frame of the signal would make that one wait again."""
+        self.handler(number, sys._getframe())
 
 
 HELD: Final[dict[int, _DeferredSignal]] = {}
@@ -152,8 +156,7 @@ def run_deferred_handlers() -> None:
     exception, such as KeyboardInterrupt, and may call methods of clients."""
     while HELD and is_main_thread():
         number = next(iter(HELD))
-        deferred = HELD.pop(number)
-        _run_handler(deferred.handler, number, deferred.frame)
+        _run_handler(HELD.pop(number).run, number, None)
 
 
 def count_interruptions() -> int:
@@ -205,12 +208,11 @@ class _DeferringHandler:
     def __call__(self, number: int, frame: FrameType | None) -> None:
         now_s = clock.monotonic()
         is_overdue = any(now_s - deferred.at_s > HELD_S_MAX for deferred in HELD.values())
-        # Not `frame`: another handler that was deferred may call this one with its old frame.
-        if is_overdue or not _is_in_shielded_call(sys._getframe()):
+        if is_overdue or not _is_in_shielded_call(frame):
             HELD.pop(number, None)
             _run_handler(self.handler, number, frame)
             return
-        HELD.setdefault(number, _DeferredSignal(self.handler, frame, now_s))
+        HELD.setdefault(number, _DeferredSignal(self.handler, now_s))
         for reference in list(_clients.values()):
             if (client := reference()) is not None:
                 client._wake()
