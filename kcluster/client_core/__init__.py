@@ -47,7 +47,7 @@ Admin
     coordinator_operations, transaction_operations, replica_operations, security_operations,
     member_operations, throttle_operations
                         operations on the subjects that they name
-    totals              operations that sum the records and sizes of topics
+    totals              operations that read the bounds of logs, and sum the sizes of topics
     group_totals        the operation that sums the lag of groups
     batch_reader        operations that read record batches
     group_lag           adds up the lag of a group, and decides whether the total is complete

@@ -73,6 +73,11 @@ class Pause:
 
 
 @dataclass(frozen=True, slots=True)
+class ReadClock:
+    """A step that an admin operation yields to get the monotonic time in ms."""
+
+
+@dataclass(frozen=True, slots=True)
 class StartOperation:
     """A step that an admin operation yields to start another operation, which runs concurrently
     with the same deadline."""
@@ -109,7 +114,7 @@ class Future(Generic[T]):
             on_done()
 
 
-Step = SendRequest | Pause | list[SendRequest] | StartOperation | Future[Any]
+Step = SendRequest | Pause | list[SendRequest] | ReadClock | StartOperation | Future[Any]
 """What an operation may yield."""
 Operation = Generator[Step, Any, T]
 """`yield SendRequest(...)` returns the response, or None if there was none.
@@ -226,6 +231,8 @@ class AdminCore:
             case StartOperation():
                 started = self._register_operation(step.operation, running.deadline_ms)
                 self._ready += (started, None, None), (running, started, None)
+            case ReadClock():
+                self._run_next_step(running, now_ms, now_ms)
             case Pause():
                 self._pause(running, step, now_ms)
             case SendRequest():

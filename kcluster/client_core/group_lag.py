@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from kcluster.basics.wording import pluralize
+from kcluster.basics.partitions import TopicPartition
+from kcluster.basics.wording import join_truncated, pluralize
 from kcluster.client_core.results import GroupOffset
+
+PARTITIONS_NAMED: Final = 2
 
 
 class GroupLag(NamedTuple):
@@ -45,15 +48,23 @@ def group_lag(rows: Iterable[GroupOffset]) -> GroupLag:
     group has an offset or an assignment: a stopped group may have committed only in some."""
     lags = []
     without_commit = []
+    without_end = []
     problem = ""
     for row in rows:
         if row.committed is not None:
             lags.append(row.lag)
         if row.log_end is None:
-            problem = "a leader has not responded"
+            without_end.append(TopicPartition(row.topic, row.partition))
         elif row.committed is None:
             without_commit.append(max(0, row.log_end - (row.log_start or 0)))
         elif row.committed > row.log_end:
             # The consumer gets OFFSET_OUT_OF_RANGE, and may read the whole log again.
             problem = "a committed offset is beyond the end of its log"
+    if without_end:
+        problem = "; ".join(filter(None, [unknown_end_text(without_end), problem]))
     return GroupLag(tuple(lags), tuple(filter(None, without_commit)), problem)
+
+
+def unknown_end_text(partitions: Iterable[TopicPartition]) -> str:
+    names = join_truncated(map(str, sorted(partitions)), PARTITIONS_NAMED)
+    return f"the end offset is not known in {names}"

@@ -43,15 +43,14 @@ from kcluster.client_core.group_descriptions import (
     parse_listings,
 )
 from kcluster.client_core.operations import (
-    EARLIEST,
-    LATEST,
-    offsets,
-    partitions_with_leader,
+    fetch_metadata,
+    leaders_in_metadata,
     raise_for_error,
     raise_for_result,
 )
 from kcluster.client_core.partition_requests import build_request_topics, partition_results
 from kcluster.client_core.results import SHARE
+from kcluster.client_core.totals import log_ranges
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages import delete_groups as dg
 from kcluster.wire.messages import list_groups as ls
@@ -139,7 +138,8 @@ def describe_groups(
     """Describe all groups, sorted by name, or the groups in `names` that exist, in that order.
 
     `with_offsets` adds the committed offsets, or the start offsets of a share group, with the lag
-    and the start and end of the logs."""
+    and the start and end of the logs. If a leader does not report these within a few seconds, they
+    are None for its partitions."""
     requested_names = None if names is None else list(names)
     while True:
         listings_by_name = {entry.group: entry for entry in (yield from groups())}
@@ -394,9 +394,11 @@ def _add_offsets_and_lag(
     group_partitions = {tp for positions in by_group.values() for tp in positions}
     for group in bare_groups:
         group_partitions.update(tp for member in group.members for tp in member.partitions)
-    online_partitions = yield from partitions_with_leader(group_partitions)
-    starts = yield from offsets(online_partitions, EARLIEST)
-    ends = yield from offsets(online_partitions, LATEST)
+    metadata = yield from fetch_metadata(sorted({tp.topic for tp in group_partitions}))
+    leaders = leaders_in_metadata(metadata)
+    starts, ends = yield from log_ranges(
+        {tp: leaders[tp] for tp in leaders.keys() & group_partitions}
+    )
     descriptions = []
     for group in bare_groups:
         name = group.group

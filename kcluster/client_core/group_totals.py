@@ -31,8 +31,8 @@ def group_lags(groups: Sequence[r.Group]) -> Operation[dict[str, GroupLag]]:
     positions: dict[str, Mapping[TopicPartition, int | None]] = {}
     positions |= yield from committed_offsets_by_group(listings)
     shared = yield from share_start_offsets(listings)
-    for name, by_partition in shared.items():
-        positions[name] = {tp: start.offset for tp, start in by_partition.items()}
+    for name, start_offsets in shared.items():
+        positions[name] = {tp: start.offset for tp, start in start_offsets.items()}
     readable = [group for group in groups if group.group in positions]
     topics = {name: {tp.topic for tp in offsets} for name, offsets in positions.items()}
     for group in readable:
@@ -40,16 +40,23 @@ def group_lags(groups: Sequence[r.Group]) -> Operation[dict[str, GroupLag]]:
     leaders = leaders_in_metadata(
         (yield from fetch_metadata(sorted(set().union(*topics.values()))))
     )
-    starts, ends = yield from log_ranges(leaders)
     indexes = partitions_by_topic(leaders)
+    described = {
+        group.group: {TopicPartition(row.topic, row.partition): row for row in group.partitions}
+        for group in readable
+    }
+    partitions = {
+        name: [TopicPartition(t, index) for t in topics[name] for index in indexes.get(t, ())]
+        for name in described
+    }
+    # A leader that was silent for the description must not delay the totals once more.
+    missing = {tp for name, rows in described.items() for tp in partitions[name] if tp not in rows}
+    starts, ends = yield from log_ranges({tp: leaders[tp] for tp in sorted(missing)})
     lags = {group.group: UNREADABLE for group in groups}
     for group in readable:
         name = group.group
-        partitions = (
-            TopicPartition(t, index) for t in topics[name] for index in indexes.get(t, ())
-        )
-        committed = {**dict.fromkeys(partitions), **positions[name]}
+        committed = {**dict.fromkeys(partitions[name]), **positions[name]}
         rows = group_offset_rows(group, committed, starts, ends, shared.get(name, {}))
-        by_key = {(row.topic, row.partition): row for row in rows + group.partitions}
-        lags[name] = group_lag(by_key.values())
+        by_partition = {TopicPartition(row.topic, row.partition): row for row in rows}
+        lags[name] = group_lag((by_partition | described[name]).values())
     return lags

@@ -325,10 +325,11 @@ class GroupOffset(msgspec.Struct, frozen=True):
     """The next offset to read; None when no offset is committed. In a share group, this is the
     start offset: the offset of the first record that is neither accepted nor archived."""
     log_start: int | None
-    """None, like `log_end`, when the partition has no leader or its topic was deleted."""
+    """None, like `log_end`, when the topic was deleted, or no leader of the partition responds."""
     log_end: int | None
+    """The high watermark. It is also None while a new leader does not know it (KIP-207)."""
     lag: int | None
-    """How many records the group can still read."""
+    """How many records the group can still read; None if `committed` or `log_end` is None."""
     member: str | None
     """Id of the member that the partition is assigned to; in a share group, the id of one of its
     assigned members. This and the following fields are None when no member has the partition."""

@@ -10,8 +10,11 @@ from kcluster.basics import clock
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.basics.wording import deleted_unread_text, join_truncated, pluralize
 from kcluster.client.number_checks import require_count
+from kcluster.client_core.group_lag import unknown_end_text
 from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
+from kcluster.client_core.operations import LATEST
 from kcluster.client_core.results import SHARE, Group
+from kcluster.client_core.totals import available_offsets
 from kcluster.cluster import process_lookup
 from kcluster.cluster.connection import ClusterConnection
 from kcluster.cluster.member_positions import wait_for_positions
@@ -112,9 +115,15 @@ def wait_for_no_lag(
         if described.state not in ("Stable", "Empty"):
             return _add_not_ready_reason(f"group {group} is {described.state}", described)
         rows = {TopicPartition(row.topic, row.partition): row for row in described.partitions}
-        partitions = [tp for tp in process_lookup.partition_states(image) if tp.topic in known]
+        states = process_lookup.partition_states(image)
+        partitions = {tp for tp in states if tp.topic in known}
+        # A row without the bounds of its log does not show whether unread records were deleted.
+        readable = [tp for tp in partitions if tp not in rows or rows[tp].log_end is not None]
+        ends = admin.do(available_offsets({tp: states[tp].leader for tp in readable}, LATEST))
+        if without_end := partitions - ends.keys():
+            return f"group {group} may have lag: {unknown_end_text(without_end)}"
         behind: list[str] = []
-        for tp, end in sorted(admin.offsets(partitions).items()):
+        for tp, end in sorted(ends.items()):
             row = rows.get(tp)
             committed = row.committed if row else None
             if row and row.deleted:

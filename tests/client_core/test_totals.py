@@ -9,7 +9,7 @@ import pytest
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.client_core import group_operations, operations
 from kcluster.client_core.group_totals import group_lags
-from kcluster.client_core.totals import RESPONSE_MS, TopicTotals, topic_totals
+from kcluster.client_core.totals import RESPONSE_MS, TopicTotals, log_ranges, topic_totals
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages import describe_log_dirs as ld
 from kcluster.wire.records.batches import Record
@@ -115,6 +115,37 @@ def test_one_partition_makes_only_its_totals_unknown(fault: str) -> None:
     lags = run(cluster, group_lags(groups), limit_ms)
     assert (lags["classic"].total, lags["classic"].is_complete) == (2, True)
     assert (lags["modern"].total, lags["modern"].is_complete) == (1, False)
+
+
+@pytest.mark.parametrize("fault", ["no leader", "down", "paused", "no end offset"])
+def test_a_description_lacks_only_the_lag_of_one_partition(fault: str) -> None:
+    cluster = KafkaWithSizes()
+    cluster.coordinate_at_one_broker()
+    match fault:
+        case "no leader":
+            cluster.logs[WIDE_1].leader = NO_LEADER
+        case "down":
+            cluster.down.add(2)
+        case "paused":
+            cluster.paused.add(2)
+        case "no end offset":
+            cluster.without_end.add(WIDE_1)
+    [group] = run(cluster, group_operations.describe_groups(["modern"]))
+    lag = run(cluster, group_lags([group]))["modern"]
+    rows = [(row.topic, row.committed, row.log_end, row.lag) for row in group.partitions]
+    assert rows == [("orders", 2, 3, 1), ("wide", 0, None, None)]
+    assert (lag.total, lag.problem) == (1, "the end offset is not known in wide-1")
+    assert cluster.now_ms < (RESPONSE_MS if fault == "paused" else 0) + 1_000
+
+
+@pytest.mark.parametrize("fault", ["moved", "down", "paused"])
+def test_the_successor_of_a_leader_is_asked(fault: str) -> None:
+    cluster = KafkaWithSizes()
+    cluster.logs[WIDE_1].leader = 1
+    cluster.down = {2} if fault == "down" else set()
+    cluster.paused = {2} if fault == "paused" else set()
+    _, ends = run(cluster, log_ranges({WIDE_1: 2}))
+    assert (ends[WIDE_1].offset, ends[WIDE_1].leader) == (2, 1)
 
 
 def test_the_total_of_a_described_group_agrees_with_its_rows() -> None:

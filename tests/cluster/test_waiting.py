@@ -64,6 +64,17 @@ def test_a_group_has_lag_until_it_has_committed_each_partition(cluster: Cluster)
     assert "has lost records" in wait(cluster, "group g --no-lag --timeout 0s")[1]
 
 
+def test_a_lag_that_is_not_known_does_not_end_the_wait(cluster: Cluster) -> None:
+    visits = cluster.topic("visits", num_partitions=1, replication_factor=1)
+    visits.send("x")
+    cluster._own_admin.commit("g", {FIRST: 0, TopicPartition("visits", 0): 1})
+    cluster.stop(leader_of="visits-0")
+    with pytest.raises(ClusterTimeout, match=r"the end offset is not known in .*visits-0"):
+        cluster.wait_for_no_lag("g", timeout=0)
+    cluster.start()
+    cluster.wait_for_no_lag("g")
+
+
 def test_only_committed_records_count_and_an_open_transaction_is_lag(cluster: Cluster) -> None:
     cluster.topic("orders").send("first", partition=0)
     cluster._own_admin.commit("g", {FIRST: 1})

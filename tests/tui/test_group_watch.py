@@ -99,10 +99,10 @@ def test_a_commit_that_is_newer_than_the_snapshot_gets_a_newer_log_end(monkeypat
     view = View(name="dev", snapshot=examples.snapshot())
     tp = view.partitions[0].tp
     committed = view.partitions[0].leader_replica.high_watermark + 50
+    ends = {tp: Offset(committed + 7, timestamp=-1, leader=1)}
     admin = Mock()
     admin.groups.return_value = [GroupListing("billing", "Stable", "consumer", "classic", 1)]
-    admin.do.side_effect = [{"billing": {tp: committed}}, []]
-    admin.offsets.return_value = {tp: Offset(committed + 7, timestamp=-1, leader=1)}
+    admin.do.side_effect = [{"billing": {tp: committed}}, ends, []]
     monkeypatch.setattr(View, "admin", lambda *_: admin)
     watch = GroupWatch()
     watch.apply_fetched(GroupFetcher(view).fetch(["billing"]), view.snapshot)

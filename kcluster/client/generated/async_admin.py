@@ -219,7 +219,8 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         """Describe all groups, sorted by name, or the groups in `names` that exist, in that order.
 
         `with_offsets` adds the committed offsets, or the start offsets of a share group, with the
-        lag and the start and end of the logs."""
+        lag and the start and end of the logs. If a leader does not report these within a few
+        seconds, they are None for its partitions."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
         return await self._run(

@@ -66,7 +66,7 @@ class GroupFeed(threading.Thread):
             fetcher.connections.close()
             self._report(error_text(problem))
         else:
-            self._change(lambda watch: watch.apply_fetched(fetched, self._view.snapshot))
+            self._change(lambda watch: watch.apply_fetched(fetched, fetched.snapshot))
         finally:
             timer.cancel()
 

@@ -7,17 +7,18 @@ for less often when their responses are large.
 
 from __future__ import annotations
 
-import contextlib
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.partitions import OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.client.admin import GROUPS_MS, Admin
 from kcluster.client_core import group_operations as ops
 from kcluster.client_core import results
+from kcluster.client_core.operations import LATEST
 from kcluster.client_core.results import GroupListing
-from kcluster.errors import ApiError
+from kcluster.client_core.totals import available_offsets
+from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tui.groups.lag_history import Unread
 from kcluster.tui.groups.marker_lags import MarkerLags
 from kcluster.tui.groups.watch import FetchedGroups
@@ -37,6 +38,12 @@ LIST_S_MAX: Final = 5.0
 """Groups are listed again after this time, so that new ones are soon shown. The offsets of all
 groups are asked for as often, unless these requests take more than WHOLE_SHARE of a core."""
 WHOLE_SHARE: Final = 0.01
+
+END_MS: Final = 1_500
+"""How long to wait for the end offsets of a leader. It is well below `feed.LATE_S`, so that one
+silent leader does not make the lags of all groups unknown."""
+END_ATTEMPTS: Final = 2
+"""The second attempt reaches a leader that is newer than the snapshot."""
 
 
 class GroupFetcher:
@@ -81,7 +88,6 @@ class GroupFetcher:
         listings_to_fetch = self._listings if is_whole else listings_to_describe
         committed = admin.do(ops.committed_offsets_by_group(listings_to_fetch))
         self._committed = ({} if is_whole else self._committed) | committed
-        marker_lags = self._find_marker_lags(admin, shown_groups)
         shared = [listing for listing in listings_to_fetch if listing.type == results.SHARE]
         unfinished = {}
         for name, starts in (admin.do(ops.share_start_offsets(shared)) if shared else {}).items():
@@ -90,7 +96,10 @@ class GroupFetcher:
         unanswered = [item.group for item in listings_to_fetch if item.group not in committed]
         if unanswered:
             self._list_at = 0.0  # Their group coordinator may have moved.
-        ends = self._fetch_passed_ends(admin, committed)
+        snapshot = self._view.snapshot
+        partitions = snapshot.partitions if snapshot is not None else []
+        ends = _fetch_doubtful_ends(admin, committed, partitions) if committed else {}
+        marker_lags = self._find_marker_lags(admin, shown_groups, partitions, ends)
         descriptions = admin.do(ops.describe_listed_groups(listings_to_describe))
         in_flight = self._fetch_in_flight_records(
             [item.group for item in shared if item.group in shown_groups]
@@ -113,6 +122,7 @@ class GroupFetcher:
             unanswered=unanswered,
             problem=problem,
             marker_lags=marker_lags,
+            snapshot=snapshot,
         )
 
     def _listing_problem(self) -> str:
@@ -123,8 +133,13 @@ class GroupFetcher:
                 return "a group coordinator is down"
         return ""
 
-    def _find_marker_lags(self, admin: Admin, shown_groups: Collection[str]) -> set[Unread]:
-        partitions = self._view.partitions
+    def _find_marker_lags(
+        self,
+        admin: Admin,
+        shown_groups: Collection[str],
+        partitions: Sequence[PartitionStatus],
+        fetched_ends: Mapping[TopicPartition, int | None],
+    ) -> set[Unread]:
         if self._view.is_external:  # Others use that cluster, so the TUI reads little from it.
             commits = [self._committed.get(name, {}) for name in shown_groups]
         elif any(partition.topic == TRANSACTIONS_TOPIC for partition in partitions):
@@ -133,23 +148,8 @@ class GroupFetcher:
             return set()
         leaders = ((partition.tp, partition.leader_replica) for partition in partitions)
         ends = {tp: log.high_watermark or 0 for tp, log in leaders if log.role == "leader"}
-        return self._marker_lags.find(admin, commits, ends)
-
-    def _fetch_passed_ends(
-        self, admin: Admin, committed: Mapping[str, Mapping[TopicPartition, int]]
-    ) -> dict[TopicPartition, int]:
-        """Return the high watermarks that committed offsets have passed since the last snapshot."""
-        leaders = {partition.tp: partition.leader_replica for partition in self._view.partitions}
-        passed = {
-            tp
-            for offsets in committed.values()
-            for tp, offset in offsets.items()
-            if tp in leaders and leaders[tp].role == "leader"
-            if offset > (leaders[tp].high_watermark or 0)
-        }
-        with contextlib.suppress(ApiError):  # A leader has just changed.
-            return {tp: end.offset for tp, end in admin.offsets(passed).items()} if passed else {}
-        return {}
+        known_ends = {tp: end for tp, end in {**ends, **fetched_ends}.items() if end is not None}
+        return self._marker_lags.find(admin, commits, known_ends)
 
     def _fetch_in_flight_records(self, names: list[str]) -> dict[str, InFlight]:
         if not names or self._view.is_external:
@@ -161,3 +161,31 @@ class GroupFetcher:
             *self.connections.control_and_bus_clients(), only_group
         )
         return {name: by_group.get(name, {}) for name in names}
+
+
+def _fetch_doubtful_ends(
+    admin: Admin,
+    committed: Mapping[str, Mapping[TopicPartition, int]],
+    partitions: Sequence[PartitionStatus],
+) -> dict[TopicPartition, int | None]:
+    """Ask the leaders for the high watermarks that may be too low in the snapshot. The result has
+    None where a leader does not report it.
+
+    A commit can be newer than the snapshot. And a new leader's own high watermark is too low until
+    it has reached the start of the leader's epoch (KIP-207), which it cannot while it is stalled or
+    the ISR is below min.insync.replicas (KIP-966)."""
+    highest_commits: dict[TopicPartition, int] = {}
+    for offsets in committed.values():
+        for tp, offset in offsets.items():
+            highest_commits[tp] = max(offset, highest_commits.get(tp, 0))
+    leaders = {}
+    for partition in partitions:
+        log = partition.leader_replica
+        is_passed = highest_commits.get(partition.tp, 0) > (log.high_watermark or 0)
+        is_held = partition.is_below_min_isr or bool(partition.stalled_by)
+        if log.role == "leader" and (is_passed or is_held):
+            leaders[partition.tp] = partition.leader
+    if not leaders:
+        return {}
+    ends = admin.do(available_offsets(leaders, LATEST, attempts=END_ATTEMPTS, response_ms=END_MS))
+    return {tp: ends[tp].offset if tp in ends else None for tp in leaders}

@@ -57,7 +57,7 @@ class OffsetSample(NamedTuple):
     """Monotonic time."""
     committed: Mapping[TopicPartition, int]
     ends: Mapping[TopicPartition, int]
-    """The high watermarks. Partitions without a leader are missing."""
+    """The high watermarks. Those that no leader reports are missing."""
     starts: Mapping[TopicPartition, int]
     """The log start offsets. Offsets that are 0 or not known are missing."""
     lag: int = 0

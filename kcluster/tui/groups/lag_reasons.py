@@ -9,6 +9,7 @@ from kcluster.basics.group_members import CONNECT_GROUP_TEXT, member_name
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import deleted_unread_text, pluralize
 from kcluster.client_core.group_descriptions import KNOWN_TYPES
+from kcluster.client_core.group_lag import unknown_end_text
 from kcluster.client_core.results import NOT_READY, GroupMember, Tasks
 from kcluster.tui.groups.watch import GroupWatch, WatchedGroup
 from kcluster.tui.widgets import figures
@@ -31,6 +32,7 @@ def explain_lag(group: WatchedGroup, watch: GroupWatch) -> str:
     lag = group.history.group_lag
     cause = clean(
         _explain_no_leader(group, watch)
+        or _explain_below_min_isr(group, watch)
         or lag.problem
         or _explain_streams_not_ready(group)
         or _explain_rebalance(group, watch)
@@ -51,6 +53,17 @@ def _explain_no_leader(group: WatchedGroup, watch: GroupWatch) -> str | None:
         return None
     verb = "has" if len(offline) == 1 else "have"
     return f"{format_partitions(offline)} {verb} no leader, so nobody can read there"
+
+
+def _explain_below_min_isr(group: WatchedGroup, watch: GroupWatch) -> str | None:
+    """Name the partitions whose leader reports no end offset while the ISR is too small."""
+    unreported = [tp for tp in group.history.partitions if tp in watch.unreported_ends]
+    below = [
+        tp for tp in unreported if tp in watch.partitions and watch.partitions[tp].is_below_min_isr
+    ]
+    if not below:
+        return None
+    return f"{unknown_end_text(below)}, where the ISR is below min.insync.replicas"
 
 
 def _explain_streams_not_ready(group: WatchedGroup) -> str | None:

@@ -36,14 +36,17 @@ class FetchedGroups(NamedTuple):
     """The lag of share groups, whose start offsets are in `committed`."""
     in_flight: Mapping[str, InFlight] = {}
     """The records in flight of the shown share groups, in a cluster of this machine."""
-    ends: Mapping[TopicPartition, int] = {}
-    """The high watermarks of the partitions in which a commit was newer than the snapshot."""
+    ends: Mapping[TopicPartition, int | None] = {}
+    """The high watermarks that replace those of the snapshot; None where the leader was asked in
+    vain."""
     unanswered: Collection[str] = ()
     """The groups whose offsets were requested in vain."""
     problem: str = ""
     """Why the groups cannot be listed; empty if they can."""
     marker_lags: Collection[Unread] = ()
     """The lags that are known to consist only of transaction markers."""
+    snapshot: ClusterSnapshot | None = None
+    """The snapshot that `ends` corrects. A later one may have a new leader that was not asked."""
 
 
 @dataclass(slots=True)
@@ -125,6 +128,8 @@ class GroupWatch:
         """The readers without a group, in a cluster of this machine."""
         self.partitions: dict[TopicPartition, PartitionStatus] = {}
         """All partitions of the cluster."""
+        self.unreported_ends: Collection[TopicPartition] = ()
+        """The partitions whose leader was asked in vain for the high watermark."""
         self.now_ms = 0
         """Monotonic time of the last responses."""
         self.is_known = False
@@ -159,6 +164,7 @@ class GroupWatch:
         self._begin_update(fetched.at_ms, fetched.problem)
         self.partitions = {status.tp: status for status in snapshot.partitions} if snapshot else {}
         self._silent_brokers = snapshot.external.silent if snapshot and snapshot.external else ()
+        self.unreported_ends = {tp for tp, end in fetched.ends.items() if end is None}
         self.topic_names.update(tp.topic for tp in self.partitions)
         if fetched.listed is not None:
             self.is_known = True
@@ -188,8 +194,11 @@ class GroupWatch:
         for tp in read:
             by_topic[tp.topic].append(tp)
         logs = {tp: log for tp in read if (log := self._leader_replica(tp)) is not None}
-        ends = {tp: at for tp, log in logs.items() if (at := log.high_watermark) is not None}
-        ends |= {tp: max(end, ends.get(tp, 0)) for tp, end in fetched.ends.items()}
+        ends = {
+            tp: end
+            for tp, log in logs.items()
+            if (end := fetched.ends.get(tp, log.high_watermark)) is not None
+        }
         starts = {tp: log.log_start for tp, log in logs.items() if log.log_start}
         for watched in answered:
             partitions = [tp for topic in sorted(watched.topics) for tp in by_topic[topic]]
@@ -233,10 +242,9 @@ class GroupWatch:
         return self._largest_lag_first
 
     def high_watermark(self, tp: TopicPartition) -> int | None:
-        """Return the high watermark of a partition, or None while it has no leader that
-        responds."""
+        """Return the high watermark of a partition, or None while no leader reports it."""
         leader = self._leader_replica(tp)
-        return leader.high_watermark if leader is not None else None
+        return None if leader is None or tp in self.unreported_ends else leader.high_watermark
 
     def _leader_replica(self, tp: TopicPartition) -> ReplicaStatus | None:
         """Return the leader if it responds. Otherwise, the snapshot has only its old offsets."""

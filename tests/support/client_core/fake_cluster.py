@@ -96,6 +96,8 @@ class FakeCluster:
         self.down: set[int] = set()
         self.paused: set[int] = set()
         """Brokers that do not answer, and keep their connections."""
+        self.without_end: set[TopicPartition] = set()
+        """Partitions whose new leader does not know the high watermark yet (KIP-207)."""
         self.loss = 0.0
         """Probability that a request is lost, and that a response is lost, with its connection."""
         self.lost_responses: list[str] = []
@@ -242,14 +244,15 @@ class FakeCluster:
         for topic in request.topics:
             responses = []
             for request_partition in topic.partitions:
-                log = self.logs.get(
-                    TopicPartition(topic.name, request_partition.partition_index), DELETED
-                )
+                tp = TopicPartition(topic.name, request_partition.partition_index)
+                log = self.logs.get(tp, DELETED)
                 response = list_offsets.ListOffsetsPartitionResponse(
                     partition_index=request_partition.partition_index
                 )
                 if log.leader != broker:
                     response.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER
+                elif request_partition.timestamp == -1 and tp in self.without_end:
+                    response.error_code = ErrorCode.OFFSET_NOT_AVAILABLE
                 elif request_partition.timestamp == -1:
                     response.offset = log.end_offset
                 elif request_partition.timestamp == -2:

@@ -35,6 +35,12 @@ class FakeClusterWithGroups(FakeAdminCluster):
         self.unstable = 0
         """How many requests find an open transaction that commits an offset."""
 
+    def coordinate_at_one_broker(self) -> None:
+        """Let the groups be listed while the other brokers do not respond."""
+        for tp, log in self.logs.items():
+            if tp.topic == "__consumer_offsets":
+                log.leader = COORDINATOR
+
     def _ListGroupsRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
         listings = []
         if broker == COORDINATOR:
