@@ -56,6 +56,17 @@ def test_the_lag_of_a_member_is_marked_too() -> None:
     assert ">=700" in plain_text(rows.draw_row(row, watched, watch, 140, 20, UNICODE))
 
 
+@pytest.mark.parametrize(
+    ("lag", "in_table"), [(12_546, "12,546"), (9_999_999, "9,999,999"), (10_000_000, "10M")]
+)
+def test_the_page_of_a_group_has_exact_lags_where_they_fit(lag: int, in_table: str) -> None:
+    watch = watch_reading(snapshot({FIRST: 200 + lag, SECOND: 0}))
+    watched = watch.groups["g"]
+    assert f"lag {lag:,} " in words(rows.summary_lines(watched, watch, 78, UNICODE))
+    for row in rows.rows_by_member(watched)[:2]:
+        assert f" {in_table} " in words([rows.draw_row(row, watched, watch, 76, 20, UNICODE)])
+
+
 def test_a_partition_without_records_needs_no_commit() -> None:
     watch = watch_reading(snapshot({FIRST: 900, SECOND: 10}, start=10))
     assert "g 700 ↓ falling" in panel(watch)

@@ -57,8 +57,10 @@ NAME_USUAL = 48
 """The width of the column for names if there is room and no name is longer."""
 OFFSET = 13
 """The width of a column for an offset."""
-LAG = 8
-"""The width of the column for the lag."""
+LAG = 10
+"""The width of the column for the lag, with the blank before it."""
+TOTAL_MIN = 7
+"""The least width of the lag in the summary, with the blank after it."""
 RATE = 9
 """The width of the column for the rate."""
 
@@ -100,8 +102,13 @@ def graph_width(width: int) -> int:
     return max(0, min(CELLS_MAX, width) // minute * minute)
 
 
-def format_lag(lag: GroupLag) -> str:
-    return (">=" if lag.total and not lag.is_complete else "") + figures.short_count(lag.total)
+def format_lag(lag: GroupLag, room: int = 0) -> str:
+    """Format a lag exactly if that takes at most `room` cells, and otherwise briefly."""
+    if lag.total is None:
+        return figures.NONE
+    bound = "" if lag.is_complete else ">="
+    exact = f"{bound}{lag.total:,}"
+    return exact if len(exact) <= room else bound + figures.short_count(lag.total)
 
 
 def format_rate(per_s: float | None) -> str:
@@ -133,11 +140,12 @@ def summary_lines(
         facts.append(f"assignor: {assignor}")
     state = Row().add(left(" state", LABEL), "label").add(word, style)
     rows = [state.add("   " + "   ".join(facts)).line()]
-    minutes = graph_width(width - LABEL - 7 - len("  0 to 999k, last 5 min"))
+    total = format_lag(history.group_lag, width)
+    total_width = max(TOTAL_MIN, len(total) + 1)
+    minutes = graph_width(width - LABEL - total_width - len("  0 to 999k, last 5 min"))
     for place, bars in enumerate(lag_graph(history, minutes, symbols, graph_height)):
         row = Row().add(left("" if place else " lag", LABEL), "label")
-        count = "" if place else format_lag(history.group_lag)
-        row.add(left(count, 7), history.lag_style).extend(bars)
+        row.add(left("" if place else total, total_width), history.lag_style).extend(bars)
         if place == graph_height - 1:
             scale = figures.short_count(graph_scale(history, minutes))
             row.add(f"  0 to {scale}, last {minutes * CELL_MS // 60_000} min", "dim")
@@ -284,7 +292,8 @@ def draw_row(
         text.add(right(reason, OFFSET), "bad")
     else:
         text.add(right(f"{end:,}", OFFSET))
-    text.add(right(figures.short_count(lag), LAG), "warn" if lag else "")
+    lag_text = figures.NONE if lag is None else format_lag(GroupLag(lags=(lag,)), LAG - 1)
+    text.add(right(lag_text, LAG), "warn" if lag else "")
     text.add(right(format_rate(history.read_rate(tp)), RATE))
     spare = width - text.width - 2
     if with_member and not group.is_share_group:
@@ -311,7 +320,7 @@ def _member_line(row: GroupRow, group: WatchedGroup, name_width: int) -> Line:
     text = Row().add(shorten(who, max(name_width // 2, room - len(host) - len(facts))), style)
     text.add(host, "dim").add(facts, "" if works else "warn").pad_to(room)
     lag = history.lag_in(partitions)
-    text.add(right(format_lag(lag), LAG), "warn" if lag.total else "")
+    text.add(right(format_lag(lag, LAG - 1), LAG), "warn" if lag.total else "")
     text.add(right(format_rate(history.read_rate(*partitions) if partitions else 0), RATE))
     return text.line()
 
