@@ -130,14 +130,15 @@ class RecordPage(ScrollPage):
         if row.problem:
             yield from _labelled_lines("schema", format_lines(row.problem.encode(), TEXT, room))
         key, value = key_and_value(row, self._format)
-        yield from _labelled_lines("key", format_lines(key, self._format, room))
+        yield from _labelled_lines("key", format_lines(key, self._format, room, is_cut=row.is_cut))
         for name, text in record.headers:
-            lines = format_lines(text, self._format, room)
+            lines = format_lines(text, self._format, room, is_cut=row.is_cut)
             yield from _labelled_lines("header", lines, f"{clean(name)} = ")
         yield EMPTY
         shown_bytes = value[:SHOWN_BYTES] if value is not None else None
         kind = " (a tombstone: compaction deletes the records with this key)"
-        rows = list(format_lines(shown_bytes, self._format, room))
+        is_cut = row.is_cut or shown_bytes != value
+        rows = list(format_lines(shown_bytes, self._format, room, is_cut=is_cut))
         yield from _labelled_lines("value", rows if value is not None else [rows[0] + kind])
         size = row.value_size if value is record.value else len(value or b"")
         if size > SHOWN_BYTES:

@@ -7,6 +7,8 @@ that change the direction of text do not reach the terminal.
 from __future__ import annotations
 
 import codecs
+import json
+import re
 from collections.abc import Iterator
 from typing import Final
 
@@ -35,6 +37,11 @@ CONTROL_SHARE: Final = 0.1
 HEX_BYTES: Final = 16
 """The number of bytes in a row."""
 
+_CONTROL = re.compile(r"[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
+"""The control characters, except for tabs and the usual line ends."""
+_JSON_ESCAPES = re.compile(r"\\\\|(?:\\u[0-9a-fA-F]{4})+")
+"""A run of Unicode escapes, or an escaped backslash, which begins no escape."""
+
 
 def key_and_value(row: RecordRow, form: str) -> tuple[bytes | None, bytes | None]:
     """Return the key and the value to show for a record. The formats TEXT and BYTES show the stored
@@ -57,10 +64,7 @@ def decode_if_text(content: bytes, *, is_cut: bool = False) -> str | None:
         text = codecs.getincrementaldecoder("utf-8")().decode(content, final=not is_cut)
     except UnicodeDecodeError:
         return None
-    if text.isprintable():
-        return text
-    control_count = sum(not char.isprintable() and char not in "\t\r\n" for char in text)
-    if "\0" in text or control_count > CONTROL_SHARE * len(text):
+    if "\0" in text or len(_CONTROL.findall(text)) > CONTROL_SHARE * len(text):
         return None
     return text
 
@@ -76,26 +80,45 @@ def format_one_line(content: bytes | None, form: str, width: int, *, is_cut: boo
         text = content[: 4 * width].decode("utf-8", "replace")
     if text is None:
         return content[:width].hex(" ")
-    if form in (AUTO, JSON) and text[:1] in "{[" and not is_cut:
-        text = _format_json(content, -1) or text
+    if form != TEXT:
+        text = _format_if_json(text, -1, is_cut=is_cut)
     return clean(" ".join(text[: 4 * width].split()) or repr(text[:width]))
 
 
-def _format_json(content: bytes, indent: int) -> str | None:
-    """Reformat the content as JSON, or return None if it is not JSON. The order of fields and the
-    digits of numbers are kept."""
+def _format_if_json(text: str, indent: int, *, is_cut: bool) -> str:
+    """Reformat JSON and decode its Unicode escapes, and return any other text as it is.
+
+    The order of fields and the digits of numbers are kept. A text that is cut cannot be parsed, so
+    it counts as JSON if it begins like JSON, and it keeps its layout."""
+    if not text.lstrip().startswith(("{", "[", '"')):
+        return text
     try:
-        return msgspec.json.format(content, indent=indent).decode()
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-        return None
+        text = msgspec.json.format(text, indent=indent)
+    except (msgspec.DecodeError, RecursionError):
+        if not is_cut:
+            return text
+    return _JSON_ESCAPES.sub(_decode_escapes, text)
 
 
-def format_lines(content: bytes | None, form: str, width: int) -> Iterator[str]:
-    """Format a whole key, value or header as lines of this width."""
+def _decode_escapes(match: re.Match[str]) -> str:
+    """Return the characters for these escapes. A character stays escaped if JSON requires that, or
+    if it is not safe to draw."""
+    text: str = json.loads(f'"{match[0]}"')
+    return "".join(
+        char if char == drawn and char not in '"\\' else json.dumps(char)[1:-1]
+        for char, drawn in zip(text, clean(text), strict=True)
+    )
+
+
+def format_lines(
+    content: bytes | None, form: str, width: int, *, is_cut: bool = False
+) -> Iterator[str]:
+    """Format a key, value or header as lines of this width. `is_cut` says that `content` may be
+    only its beginning."""
     if not content:
         yield NULL if content is None else EMPTY_TEXT
         return
-    text = None if form == BYTES else decode_if_text(content)
+    text = None if form == BYTES else decode_if_text(content, is_cut=is_cut)
     if text is None and form in (TEXT, JSON):
         text = content.decode("utf-8", "replace")
     if text is None:
@@ -104,8 +127,8 @@ def format_lines(content: bytes | None, form: str, width: int) -> Iterator[str]:
             letters = "".join(chr(byte) if 32 <= byte < 127 else "." for byte in row)
             yield f"{at:08x}  {row.hex(' '):<{3 * HEX_BYTES}} {letters}"
         return
-    if form != TEXT and text.lstrip()[:1] in ("{", "["):
-        text = _format_json(content, 2) or text
+    if form != TEXT:
+        text = _format_if_json(text, 2, is_cut=is_cut)
     for line in text.expandtabs(4).splitlines():
         yield from chop_cells(clean(line), width) or [""]
 

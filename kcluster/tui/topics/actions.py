@@ -32,6 +32,7 @@ from kcluster.tui.admin_actions import admin_action, command_line, do_if_confirm
 from kcluster.tui.page import PageHost
 from kcluster.tui.topics.figures import RETENTION, TopicFigures, leader_or_longest_replica
 from kcluster.tui.widgets.dialog import Form, FormField
+from kcluster.tui.widgets.lines import clean
 from kcluster.wire.records.batches import Header
 
 WRITE_MS: Final = 15_000
@@ -332,7 +333,7 @@ def _printable_key_text(key: bytes | None) -> str:
         text = (key or b"").decode()
     except UnicodeDecodeError:
         return ""
-    return text if text.isprintable() else ""
+    return text if clean(text) == text else ""
 
 
 def _parse_headers(text: str) -> list[Header]:

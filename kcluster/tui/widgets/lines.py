@@ -10,6 +10,7 @@ from __future__ import annotations
 import functools
 import re
 import textwrap
+import unicodedata
 from collections.abc import Iterable, Sequence
 from typing import Self
 
@@ -24,6 +25,18 @@ EMPTY: Line = ()
 
 _MAYBE_WIDE = re.compile(r"[^ -~·…‖←-↓─-▟▲▸○●✓✗]")
 
+_UNSAFE_CATEGORIES = frozenset({"Cc", "Cf", "Cs", "Zl", "Zp"})
+"""Unicode's categories of control and format characters, surrogates, and line breaks."""
+
+_PARTS_OF_TEXT = re.compile(
+    r"(?<=[^\0-\x7f])[\u200c\u200d](?=[^\0-\x7f])|(?<=\U0001f3f4)[\U000e0020-\U000e007f]+"
+)
+"""The format characters that are part of ordinary text: the joiners within emoji and within words
+of scripts such as Persian, and the tags of a flag."""
+
+_GLYPH = re.compile(r".(?:\u200d.|\ufe0f)*", re.DOTALL)
+"""A character, with those that follow it and whose width cannot be measured separately."""
+
 WRAP_WIDTH_MIN = 30
 
 _KEYS_OF_HINT = re.compile(r"(?:^|(?<=  ))(enter|esc|↑ ↓|\S)(?=:? )")
@@ -37,13 +50,24 @@ def width_of(text: str) -> int:
     return cell_len(text)
 
 
+def is_safe_to_draw(character: str) -> bool:
+    """Whether a character can neither control the terminal nor hide or reorder text.
+
+    Unlike `str.isprintable`, this accepts all spaces, and characters that are newer than Python.
+    U+FFFE and U+FFFF are refused because a screenshot is XML, which does not allow them."""
+    is_unsafe = unicodedata.category(character) in _UNSAFE_CATEGORIES
+    return not is_unsafe and character not in "\ufffe\uffff"
+
+
 @functools.lru_cache(4096)
 def clean(text: str) -> str:
-    """Replace control characters, and characters that change the direction of text, so that a
-    string is safe to draw."""
-    if text.isascii() and text.isprintable():
+    """Replace each character that is not safe to draw with one replacement character."""
+    if text.isprintable():
         return text
-    return "".join(char if char.isprintable() else "�" for char in text)
+    characters = [char if is_safe_to_draw(char) else "�" for char in text]
+    for match in _PARTS_OF_TEXT.finditer(text):
+        characters[match.start() : match.end()] = match[0]
+    return "".join(characters)
 
 
 def shorten(text: str, width: int, more: str = "…") -> str:
@@ -58,10 +82,10 @@ def shorten(text: str, width: int, more: str = "…") -> str:
 
 def suffix_that_fits(text: str, width: int) -> str:
     """Return as many characters from the end as fit into `width` cells, which is at least 1."""
-    text = text[-width:]
-    while width_of(text) > width:
-        text = text[1:]
-    return text
+    glyphs = _GLYPH.findall(text)[-width:]
+    while width_of("".join(glyphs)) > width:
+        del glyphs[0]
+    return "".join(glyphs)
 
 
 def _shorten_middle(text: str, width: int) -> str:
@@ -226,13 +250,13 @@ def slice_at_column(line: Line, at: int, *, is_rest: bool = False) -> Line:
     before = Row()
     behind = Row()
     for text, style in line:
-        for char in text:
-            end = before.width + behind.width + width_of(char)
+        for glyph in _GLYPH.findall(text):
+            end = before.width + behind.width + width_of(glyph)
             if end <= at:
-                before.add(char, style)
+                before.add(glyph, style)
             elif before.width < at:
                 before.add(" " * (at - before.width))
                 behind.add(" " * (end - at))
             else:
-                behind.add(char, style)
+                behind.add(glyph, style)
     return (behind if is_rest else before).line()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 
 from rich.cells import cell_len
@@ -98,4 +99,4 @@ def to_ascii(text: str) -> str:
     if text.isascii():
         return text
     text = text.translate(ASCII_BY_SYMBOL)
-    return "".join(char if char.isascii() else "?" * cell_len(char) for char in text)
+    return re.sub(r"[^\0-\x7f]+", lambda match: "?" * cell_len(match[0]), text)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcluster.tui.widgets.lines import Line, clean, suffix_that_fits, width_of
+from kcluster.tui.widgets.lines import Line, clean, is_safe_to_draw, suffix_that_fits, width_of
 
 TEXT_MAX = 1 << 20
 """The maximum number of characters in a field. Longer pasted text is cut off."""
@@ -38,7 +38,7 @@ class TextField:
                 head = head[: head.rfind(" ") + 1]
                 self.text = head + self.text[self._cursor :]
                 self._cursor = len(head)
-            case _ if len(character) == 1 and character.isprintable():
+            case _ if len(character) == 1 and is_safe_to_draw(character):
                 self.insert(character)
             case _:
                 return False

@@ -7,6 +7,7 @@ import json
 import pytest
 
 from kcluster.errors import ErrorCode
+from kcluster.tui.pages.record import SHOWN_BYTES
 from kcluster.wire.messages.fetch import FetchableTopicResponse, FetchResponse, PartitionData
 from kcluster.wire.records.batches import Record
 from tests.support.client_core.fake_cluster import old_message
@@ -233,8 +234,20 @@ def test_text_in_records_never_reaches_the_terminal_as_a_command(
     screen.see(size, *steps)
     assert len(screen.pictures) > 4 * len(HOSTILE)
     for page in screen.pictures:
-        assert all(line.isprintable() for line in page.splitlines()), page
+        lines = page.replace("👩\u200d👩\u200d👧\u200d👦", "").splitlines()
+        assert all(line.isprintable() for line in lines), page
     assert "[bold red]markup[/]" in screen.pictures[0]
+
+
+@pytest.mark.parametrize("bytes_before_cut", [1, 2, 3])
+def test_a_long_text_is_text_also_if_it_is_cut_inside_a_character(
+    screen: Screen, bytes_before_cut: int
+) -> None:
+    value = ("tea " * SHOWN_BYTES)[: SHOWN_BYTES - bytes_before_cut] + "🙂 and milk"
+    screen.topic.write(0, Record(value.encode(), b"long", timestamp=NOON_MS))
+    text = screen.see(SMALL, *OPEN_MADE, ["long"], "enter", [" of 9"], "end", ["y copies all"])
+    assert "tea tea" in text
+    assert "�" not in text
 
 
 def test_one_goes_from_a_whole_record_to_the_next(screen: Screen) -> None:
