@@ -245,7 +245,9 @@ class Top(App[str]):
         if self.view.is_read_only:
             how = "without --allow-changes" if self.view.is_external else "with --read-only"
             self.view.show_note(f"not possible: this TUI was started {how}", "warn")
-        return not self.view.is_read_only and self.view.snapshot is not None
+        elif self.view.problem:
+            self.view.show_note(f"not possible: {self.view.problem}", "warn")
+        return self.view.can_change_cluster
 
     def perform_action(self, action: actions.ClusterAction) -> None:
         view = self.view
@@ -315,7 +317,7 @@ class Top(App[str]):
         ):
             for entry in self.view.available_keys(entries):
                 if key in entry.keys.split(","):
-                    if not entry.breaks or self.may_change_cluster():
+                    if self.view.can_use(entry) or self.may_change_cluster():
                         self._call_key_handler(target, entry, key)
                     return True
         return False

@@ -143,7 +143,7 @@ class Frame:
         if dialog is not None:  # It takes all keys, and lists its own.
             return Row().add(f" {view.note}", view.note_style or "focus").line(width)
         general = keys.keys_for_state(
-            view.available_keys(keys.KEYS),
+            view.usable_keys(keys.KEYS),
             view.selected,
             view.selected_process_state,
             has_step=bool(view.steps) or view.needs_user,
@@ -152,8 +152,7 @@ class Frame:
             keys.footer_line,
             digits=view.broker_hotkeys,
             general=general,
-            page_keys=view.available_keys(page.active_keys()),
-            is_read_only=view.is_read_only,
+            page_keys=view.usable_keys(page.active_keys()),
         )
         row = Row()
         if view.note:

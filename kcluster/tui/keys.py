@@ -28,7 +28,7 @@ class KeyBinding(NamedTuple):
     text: str
     """The text of the key on the help page."""
     breaks: bool = False
-    """Whether the key changes the cluster, which --read-only forbids."""
+    """Whether the key changes the cluster, which needs `View.can_change_cluster`."""
     only: Literal["local", "external", None] = None
     """The kind of cluster for which the key is offered; None for both. An external cluster is known
     only through Kafka's requests."""
@@ -233,16 +233,12 @@ def footer_line(
     digits: str,
     general: tuple[KeyBinding, ...],
     page_keys: tuple[KeyBinding, ...] = (),
-    *,
-    is_read_only: bool,
 ) -> Line:
     """Return the list of keys for the TUI's last line: as many as fit into `width`, and always the
     keys that undo a fault. `general` are the keys of all pages and `page_keys` the keys of the
     page, and `digits` names the keys that select a broker, such as 1-3."""
     general = tuple(key for key in general if not binds_key(page_keys, key.keys.partition(",")[0]))
-    shown_keys = [
-        key for key in (*page_keys, *general) if key.brief and not (is_read_only and key.breaks)
-    ]
+    shown_keys = [key for key in (*page_keys, *general) if key.brief]
     of_page = [key.action for key in reversed(page_keys)]
 
     def name_of(key: KeyBinding) -> str:

@@ -17,8 +17,12 @@ class ListPage(Page, Generic[R]):
     or reordered."""
 
     hint: ClassVar[str] = "/ filter   enter: open   esc back"
+    hint_to_change: ClassVar[str] = ""
+    """The keys that follow `hint` while the TUI can change the cluster."""
     nothing: str = "nothing yet"
     """The text that is shown when the list is empty."""
+    how_to_fill: str = ""
+    """The advice that follows `nothing` while the TUI can change the cluster."""
     is_tail: ClassVar[bool] = False
     """Whether new rows come at the end, and the cursor follows them until it is moved up."""
 
@@ -140,13 +144,21 @@ class ListPage(Page, Generic[R]):
             if is_chosen:
                 line = tuple((text, style or "cursor") for text, style in line)
             lines.append(((f"{mark} ", "focus"), *line))
+        can_change = self.view.can_change_cluster
         if not rows:
-            nothing = "nothing matches the filter" if self.filter else self.nothing
+            nothing = self.nothing
+            if self.filter:
+                nothing = "nothing matches the filter"
+            elif self.how_to_fill and can_change:
+                nothing += f"; {self.how_to_fill}"
             lines.append(fit_line(((f"  {nothing}", "dim"),), inner))
         title = f"{self.title()}  {self._title_suffix(len(rows))}"
         if self.filter:
             title += f"  / {clean(self.filter)}"
-        framed = draw_box(title, lines, width, height, symbols, hint=self.hint, is_active=True)
+        hint = self.hint
+        if self.hint_to_change and can_change:
+            hint += f"   {self.hint_to_change}"
+        framed = draw_box(title, lines, width, height, symbols, hint=hint, is_active=True)
         return framed + below
 
     def _title_suffix(self, count: int) -> str:

@@ -219,9 +219,24 @@ class View:
         return self.stall if outage is self.outages.current else None
 
     def available_keys(self, keys: Iterable[KeyBinding]) -> tuple[KeyBinding, ...]:
-        """Return the keys that are offered for this kind of cluster."""
+        """Return the keys that exist for this kind of cluster."""
         kinds = (None, self.cluster_kind)
         return tuple(key for key in keys if key.only in kinds)
+
+    @property
+    def can_change_cluster(self) -> bool:
+        """Whether the TUI is allowed to change the cluster, and the cluster responds. Otherwise no
+        page offers a key that changes it."""
+        return not self.is_read_only and self.snapshot is not None and not self.problem
+
+    def can_use(self, key: KeyBinding) -> bool:
+        """Whether a key can work now. A load can be stopped also when its cluster is down."""
+        stops_load = key.action == "load" and self.load.is_running
+        return not key.breaks or self.can_change_cluster or stops_load
+
+    def usable_keys(self, keys: Iterable[KeyBinding]) -> tuple[KeyBinding, ...]:
+        """Return the keys that the last line and the help page list now."""
+        return tuple(filter(self.can_use, self.available_keys(keys)))
 
     @property
     def connection_target(self) -> ConnectionTarget:

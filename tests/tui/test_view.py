@@ -315,9 +315,9 @@ def test_no_key_is_bound_twice(kind: str) -> None:
 @pytest.mark.parametrize("width", [60, 80, 100, 120, 200])
 def test_the_last_line_always_has_help_and_quit(width: int) -> None:
     for is_read_only in (False, True):
-        spans = footer_line(
-            width, "1-3", View(name="dev").available_keys(KEYS), is_read_only=is_read_only
-        )
+        view = examples.view_after_a_kill()
+        view.is_read_only = is_read_only
+        spans = footer_line(width, "1-3", view.usable_keys(KEYS))
         assert spans[-2:] == (("q", "key"), (" quit", "dim"))
         line = plain_text(spans)
         assert len(line) <= width

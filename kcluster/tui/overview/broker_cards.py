@@ -103,7 +103,8 @@ def _draw_frame(
         footer = [f"pid {broker.pid}", cpu, f"rss {figures.size(broker.rss)}"]
         footer_entries = [((text, "dim"),) for text in footer]
     else:
-        footer_entries = [key_hints("r start"), key_hints("l log")] if is_selected else []
+        hints = ["r start", "l log"] if view.can_change_cluster else ["l log"]
+        footer_entries = [key_hints(hint) for hint in hints] if is_selected else []
     if faults := name_faults(view.snapshot, width - 8, broker.id):
         footer_entries.insert(0, ((f"{symbols.warns} {faults}", "bad"),))
         style = "warn" if style == "good" else style

@@ -86,7 +86,9 @@ def draw_matrix(
 
 def invitation_lines(view: View) -> list[Line]:
     """Return the keys with which a new user can begin, as long as the cluster has no topic."""
-    if view.partitions or view.is_external or view.is_read_only or view.companion is not None:
+    if view.partitions or view.is_external or view.companion is not None:
+        return []
+    if not view.can_change_cluster:
         return []
     texts = {
         "g": "write records, and watch the brokers copy them into segments",

@@ -330,7 +330,7 @@ def _verdict_spans(view: View, report: PublishedVerdict) -> list[Span]:
     if report.incomplete_reasons:
         spans.append((f"{verdict}{clean(report.incomplete_reasons[0])}  ", "warn"))
         behind = report.brokers_out_of_sync
-        if any(view.state_of(id) in DOWN for id in behind):
+        if view.can_change_cluster and any(view.state_of(id) in DOWN for id in behind):
             spans.append((f"r before g checks {'it too' if len(behind) == 1 else 'them'}  ", ""))
     else:
         if count is not None:
@@ -350,6 +350,8 @@ def _verdict_spans(view: View, report: PublishedVerdict) -> list[Span]:
 def _load_stats_spans(view: View, state: LoadState) -> list[Span]:
     latest = state.figures
     match state.phase:
+        case "off" if not view.can_change_cluster:
+            return [(" off", "dim")]
         case "off":
             return [(" off", "dim"), ("   g writes checked records, then reads them back", "dim")]
         case "starting":

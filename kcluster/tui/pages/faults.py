@@ -40,8 +40,10 @@ class Faults(ListPage[ActiveFault | Outage]):
         ),
         FILTER,
     )
-    hint = "enter: events   d bring back   c cause a fault"
-    nothing = "the journal has no fault or outage; c causes a fault, k kills the selected broker"
+    hint = "enter: events"
+    hint_to_change = "d bring back   c cause a fault"
+    nothing = "the journal has no fault or outage"
+    how_to_fill = "c causes a fault, k kills the selected broker"
 
     def title(self) -> str:
         return "faults and outages"

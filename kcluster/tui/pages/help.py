@@ -64,8 +64,8 @@ class Help(ScrollPage):
     def _key_lines(self, bindings: Sequence[keys.KeyBinding], width: int) -> list[Line]:
         return [
             row
-            for key in self.view.available_keys(bindings)
-            if key.text and not (self.view.is_read_only and key.breaks)
+            for key in self.view.usable_keys(bindings)
+            if key.text
             for row in _entry_lines(key.shown, "key", key.text, width)
         ]
 

@@ -81,7 +81,8 @@ LESSON_KEYS: Final = (
 class Learn(ListPage[ValidatedLesson]):
     name = "Learn"
     keys = (DIGITS, *LESSON_KEYS)
-    hint = "number or ↑ ↓   enter: begin"
+    hint = "number or ↑ ↓"
+    hint_to_change = "enter: begin"
     directory: ClassVar[Path | None] = None
     """The directory of the lessons; by default the lessons of kcluster in the user's language."""
 
@@ -461,7 +462,9 @@ class Learn(ListPage[ValidatedLesson]):
                 is_ready=commands is not None and commands.is_setup_done,
                 advice=self.course.slow_step_advice(time.monotonic_ns()),
             )
-            hint = "x run   ← back   → skip   esc lessons"
+            hint = "← back   → skip   esc lessons"
+            if self.view.can_change_cluster:
+                hint = f"x run   {hint}"
         number = self.course.lessons.index(lesson.read) + 1
         title = f"{number} {clean(lesson.lesson.title)}"
         if lesson.current_step is not None:

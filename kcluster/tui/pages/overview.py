@@ -228,7 +228,9 @@ class Overview(Page):
         if room.events:
             lines += event_panel(view, width, room.events, is_active=self.panel == "events")
         if room.load == 3:
-            hint = "g stop" if view.load.is_running else "g start"
+            hint = "g start" if view.can_change_cluster else ""
+            if view.load.is_running:
+                hint = "g stop"
             load = [status_lines.load_line(view, view.shown_load, width - 2)]
             lines += draw_box(_load_panel_title(view), load, width, 3, view.symbols, hint=hint)
         elif room.load:

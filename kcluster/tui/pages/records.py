@@ -112,11 +112,16 @@ class RecordsPage(RecordListPage):
     def _title_suffix(self, count: int) -> str:
         window = self._window
         logs = self._logs
-        self.nothing = "no records; w writes one" if window.is_topic_empty(logs) else "reading"
+        self.how_to_fill = ""
         if self._is_denied:
             self.nothing = DENIED
         elif self._old_format:
             self.nothing = self._old_format
+        elif window.is_topic_empty(logs):
+            self.nothing = "no records"
+            self.how_to_fill = "w writes one"
+        else:
+            self.nothing = "reading"
         if not logs:
             return "deleted" if self._topic_id else ""
         if window.is_live:

@@ -98,7 +98,8 @@ class Topics(ListPage[TopicFigures]):
         keys.ORDER._replace(brief=""),
     )
     hint = "/ filter   enter: records   esc back"
-    nothing = "no topics yet; a creates one"
+    nothing = "no topics yet"
+    how_to_fill = "a creates one"
     every_s = 5.0
 
     def __init__(self, host: PageHost) -> None:
@@ -116,6 +117,7 @@ class Topics(ListPage[TopicFigures]):
             self._defaults = {}
             self.every_s = EXTERNAL_DEFAULTS_S
             self.nothing = "no topics that this user may see"
+            self.how_to_fill = ""
         self._connections = PageConnections(self.view, DEFAULTS_MS)
         self._subjects: frozenset[str] = frozenset()
         self._is_fetching_subjects = False
