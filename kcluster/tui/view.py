@@ -400,12 +400,16 @@ class View:
 
     def _update_selection(self, snapshot: ClusterSnapshot) -> None:
         """Select the first process that is down, unless the user has made a choice. A choice ends
-        when its process comes back, or when another one goes down without a key of this TUI."""
-        if self.selected not in self._selectable_ids():
-            self.selected = snapshot.brokers[0].id if snapshot.brokers else COORDINATOR
-            self.is_chosen = False
+        when its process comes back, or when another one goes down without a key of this TUI.
+
+        The coordinator is selected without a choice only while it is down, as after `kcluster
+        down`. Then the selection returns to the first broker."""
         down = [id for id in self._selectable_ids() if self.state_of(id) in DOWN]
         is_back = self.selected in self._down_ids and self.selected not in down
+        leaves_coordinator = is_back and self.selected == COORDINATOR and not self.is_chosen
+        if leaves_coordinator or self.selected not in self._selectable_ids():
+            self.selected = snapshot.brokers[0].id if snapshot.brokers else COORDINATOR
+            self.is_chosen = False
         if is_back or set(down).difference(self._down_ids, self._going_down):
             self.is_chosen = False
             self.aims_at_leader = False

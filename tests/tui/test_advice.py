@@ -235,3 +235,14 @@ def test_a_silent_broker_is_not_up_and_its_disk_is_the_next_step(tui: Tui) -> No
     assert "next: check the disk of broker 1, and then press h to repair" in tui.words()
     assert "1 ▲ no response" in tui.words()
     assert "broker 1 ▲ no response" in tui.words(120, 40)
+
+
+@pytest.mark.parametrize("keys", ["", "2", "C"])
+@pytest.mark.parametrize("first", ["stopped", "starting", "running"])
+def test_the_first_broker_is_selected_after_down_and_up(tui: Tui, keys: str, first: str) -> None:
+    tui.press(*keys)
+    tui.show(cluster("stopped stopped stopped"))
+    tui.show(cluster("stopped stopped stopped", coordinator="stopped"))
+    tui.show(cluster(f"{first} {first} {first}"))
+    tui.show(cluster())
+    assert "k kill 1" in tui.words(120)
