@@ -1,4 +1,4 @@
-"""A load recognizes a user's records in its default topic."""
+"""A load recognizes a user's records in its default topic, and the deletion of its topic."""
 
 from __future__ import annotations
 
@@ -10,9 +10,11 @@ import pytest
 from kcluster import Cluster
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client_core import operations as ops
+from kcluster.tools.chaos.load.load import CheckedLoad
 from kcluster.tools.chaos.load.plan import LoadPlan, LoadTask
 from kcluster.tools.chaos.load.topic_choice import choose_topic
 from tests.support.commands import kcluster
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.extended, pytest.mark.timeout(120)]
 
@@ -128,3 +130,19 @@ def test_the_command_keeps_its_topic_and_warns_only_of_foreign_records(cluster: 
     result = kcluster(*words)
     assert result.stderr.startswith("warning: topic load has records of another program")
     assert (result.returncode, "bytes to load," in result.stdout) == (0, True)
+
+
+def test_the_verdict_says_that_the_topic_was_deleted(cluster: Cluster) -> None:
+    load = CheckedLoad(LoadPlan(duration_s=None, settle_s=1), cluster.name)
+    load.prepare()
+    load.start()
+    try:
+        wait_until(lambda: load.take_figures().acknowledged > 0)
+        with cluster.admin() as admin:
+            admin.delete_topics("load")
+    finally:
+        load.stop_and_drain()
+    report = load.check_and_report()
+    assert report.verdict == "incomplete"
+    assert report.incomplete_reasons[0] == "topic load was deleted while the load ran"
+    assert not any("no broker" in note for note in report.notes)

@@ -316,7 +316,10 @@ class CheckedLoad:
             self._lower_begin_offsets(admin)
         if self.plan.has_transactions:
             self._read_with_new_consumer(settle_s)
-        if unknown := self._partitions_with_unknown_end:
+        if self._topic.is_missing:
+            # The deletion explains the other notes, and the TUI shows only the first one.
+            self.notes.insert(0, f"topic {self.plan.topic} was deleted while the load ran")
+        elif unknown := self._partitions_with_unknown_end:
             names = join_truncated(unknown, NAMED_MAX)
             self.notes.append(f"the high watermark of {names} is not known")
 
@@ -353,7 +356,8 @@ class CheckedLoad:
                 ]
                 if not behind:
                     return
-        self.notes += behind or ["no broker responded to a Metadata request"]
+        if not self._topic.is_missing:
+            self.notes += behind or ["no broker responded to a Metadata request"]
 
     def _refresh_partition_states(self, admin: Admin) -> None:
         """Update leaders, ISRs, log starts and high watermarks, as far as brokers respond."""

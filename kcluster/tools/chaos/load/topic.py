@@ -56,6 +56,8 @@ class LoadTopic:
         self.broker_ms = BROKER_MS
         """How long a request to one broker may take, with its retries."""
         self.ready_ms = READY_MS
+        self.is_missing = False
+        """Whether the last response to `partition_states` said that the topic does not exist."""
 
     def create_if_missing(self, admin: Admin, plan: LoadPlan, *, like: str = "") -> int:
         """Create the topic if it does not exist, with `min.insync.replicas` one below its
@@ -137,8 +139,11 @@ class LoadTopic:
         """The partitions of the topic, by number; empty if no broker describes them."""
         try:
             [topic] = admin.do(ops.topics([self.name]), METADATA_BROKERS * self.broker_ms)
-        except KclusterError:
+        except KclusterError as error:
+            if isinstance(error, ApiError) and error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                self.is_missing = True
             return []
+        self.is_missing = False
         return topic.partitions
 
     def disagreeing_brokers(
