@@ -23,9 +23,8 @@ from kcluster.observe.diagnosis.steps import Step
 from kcluster.observe.watch import ClusterUpdate
 from kcluster.supervisor_client.process_commands import ProcessCommand
 from kcluster.tools.chaos.load.plan import TopicChosen
-from kcluster.tools.chaos.load.status_files import list_loads
 from kcluster.tui import actions, keys
-from kcluster.tui.feeds import LoadRunThread, PageFetchThread, run_in_thread, start_action
+from kcluster.tui.feeds import LoadFeed, LoadRunThread, PageFetchThread, run_in_thread, start_action
 from kcluster.tui.frame import Frame
 from kcluster.tui.groups.feed import GroupFeed
 from kcluster.tui.overview.load_figures import LoadState
@@ -104,6 +103,7 @@ class Top(App[str]):
         """The load whose report is still to be printed after the user has left the TUI."""
         self._watch = watch
         self._group_feed = GroupFeed(view, partial(self.call_in_event_loop, draws=False))
+        self._load_feed = LoadFeed(view, partial(self.call_in_event_loop, draws=False))
         self._page_thread: PageFetchThread | None = None
         self._load_thread: LoadRunThread | None = None
         self._bar = {name[0]: name for name in pages_in_bar(view)}
@@ -126,6 +126,8 @@ class Top(App[str]):
             self._watch.on_found = lambda: self.post_message(self.UpdateQueued())
             self.on_top_update_queued()
             self._group_feed.start()
+            if not self.view.is_external:
+                self._load_feed.start()
         if self.ending is not None:
             exit_soon = partial(self.call_in_event_loop, self._exit_without_asking)
             self.ending.set_exit_callback(exit_soon)
@@ -141,6 +143,7 @@ class Top(App[str]):
         if self._watch is not None:
             self._watch.stop()
             self._group_feed.stop()
+            self._load_feed.stop()
         if self._load_thread is not None and self.view.load.is_running and self.load_left is None:
             self._load_thread.kill()
         if self._page_thread is not None:
@@ -222,8 +225,7 @@ class Top(App[str]):
             self._page_thread = None
         self.pages = pages
         if self.current_page.every_s:
-            do_soon = partial(self.call_in_event_loop, draws=self.current_page.draws_after_fetch)
-            self._page_thread = PageFetchThread(self.current_page, do_soon)
+            self._page_thread = PageFetchThread(self.current_page, self.call_in_event_loop)
             self._page_thread.start()
         self.current_page.on_cluster_update()
         self.draw()
@@ -545,8 +547,6 @@ class Top(App[str]):
         elif state.is_running and self._load_thread is not None:
             state.phase = "ending"
             self._load_thread.stop_and_verify()
-            end_stall = partial(self.view.end_stall_of_load, self._load_thread.pid)
-            self.run_in_thread(partial(list_loads, self.view.name), end_stall)
         else:
             self._start_load()
 

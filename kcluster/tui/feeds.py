@@ -2,6 +2,7 @@
 
 run_in_thread   calls a function in a thread, such as an action
 PageFetchThread        the data of a page, fetched again and again while the page is shown
+LoadFeed        the state of all loads of the cluster, whichever page is shown
 LoadRunThread        figures of a checked load, which runs in a child process
 """
 
@@ -18,9 +19,10 @@ import msgspec
 from kcluster.errors import KclusterError
 from kcluster.processes.worker import Worker
 from kcluster.tools.chaos.load.plan import DEFAULT_TOPIC, LoadPlan, LoadTask, TopicChosen
-from kcluster.tools.chaos.load.status_files import PublishedFigures, PublishedVerdict
+from kcluster.tools.chaos.load.status_files import PublishedFigures, PublishedVerdict, list_loads
 from kcluster.tui.actions import LOAD, ClusterAction
 from kcluster.tui.page import Page
+from kcluster.tui.view import View
 from kcluster.tui.watch_feed import error_text
 
 if TYPE_CHECKING:
@@ -31,6 +33,8 @@ T = TypeVar("T")
 TOPIC: Final = DEFAULT_TOPIC
 FIGURES_S: Final = 0.4
 """The minimum time between two updates of the load's figures, so that its rate does not flicker."""
+LOADS_S: Final = 1.0
+"""How often the status files of loads are read."""
 
 
 def start_action(action: ClusterAction, on_finished: Callable[[str, str], object]) -> None:
@@ -88,6 +92,27 @@ def run_in_thread(
             do_soon(functools.partial(on_result, result))
 
     threading.Thread(target=call_and_report, name="work", daemon=True).start()
+
+
+class LoadFeed(threading.Thread):
+    """A thread that reads the status files of a local cluster's loads. It runs on all pages,
+    because the file of a load that has ended is kept only for a minute."""
+
+    def __init__(self, view: View, do_soon: Callable[[Callable[[], object]], object]) -> None:
+        """Create the thread. `do_soon` runs a function in the event loop."""
+        super().__init__(name="loads", daemon=True)
+        self._view = view
+        self._do_soon = do_soon
+        self._stops = threading.Event()
+
+    def stop(self) -> None:
+        self._stops.set()
+
+    def run(self) -> None:
+        while not self._stops.is_set():
+            loads = list_loads(self._view.name)
+            self._do_soon(functools.partial(self._view.update_loads, loads))
+            self._stops.wait(LOADS_S)
 
 
 class LoadRunThread(threading.Thread):

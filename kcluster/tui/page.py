@@ -89,9 +89,6 @@ class Page:
     every_s: float = 0.0
     """How often `fetch` is called in a thread of its own; 0 for never. A page may change it, for
     example to ask less often when the responses are large."""
-    draws_after_fetch: ClassVar[bool] = True
-    """Whether the result of `fetch` is drawn at once. Otherwise it appears with the next snapshot,
-    which saves a frame."""
     has_brokers: ClassVar[bool] = False
     """Whether the page shows the brokers itself. Other pages get a line about the brokers above
     them."""

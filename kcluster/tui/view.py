@@ -173,6 +173,8 @@ class View:
     """What the user has done, the newest last."""
     companion: BackgroundLesson | None = None
     _stalls: StallTracker = field(default_factory=StallTracker)
+    _load_topics: set[str] = field(default_factory=set)
+    """The topics to which loads were writing at the last call of `update_loads`."""
     _pending: list[ClusterEvent] = field(default_factory=list)
     _pending_snapshot: ClusterSnapshot | None = None
     _paused_ids: frozenset[int] = frozenset()
@@ -457,27 +459,21 @@ class View:
 
     @property
     def shown_load(self) -> LoadState:
-        """The load whose statistics the Overview shows.
-
-        This is normally the TUI's own load. It is the load of another terminal if only that load is
-        running, or if only another terminal has started a load.
-        """
+        """The load whose statistics the Overview shows: one that runs, preferably the TUI's own, or
+        else the one that ended last."""
         other = self.other_loads.newest
-        if (
-            other is None
-            or self.load.is_running
-            or (self.load.phase != "off" and not other.is_running)
-        ):
+        if other is None or self.load.is_running:
             return self.load
-        return other
+        return other if other.is_running or other.ended_ms >= self.load.ended_ms else self.load
 
-    def end_stall_of_load(self, pid: int, loads: Sequence[PublishedLoad]) -> None:
-        """Stop expecting writes from the load with this process id, which the user has stopped. Its
-        topic stays stalled if another one of `loads` still writes to it."""
-        topics = {load.topic for load in loads if load.pid == pid}
-        in_use = {load.topic for load in loads if load.pid != pid and load.phase == "running"}
-        for topic in topics - in_use:
+    def update_loads(self, loads: Sequence[PublishedLoad]) -> None:
+        """Take the present state of all loads, including the TUI's own. No more writes are expected
+        in a topic whose last load has stopped writing, so its stall ends."""
+        self.other_loads.update(loads)
+        topics = {load.topic for load in loads if load.phase == "running"}
+        for topic in self._load_topics - topics:
             self._stalls.forget_writes(topic)
+        self._load_topics = topics
 
     # --- brokers --------------------------------------------------------------------------
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
 
 import pytest
 from msgspec.structs import replace
@@ -15,9 +14,10 @@ from kcluster.tools.chaos.load.status_files import (
     PublishedVerdict,
 )
 from kcluster.tui.app import LEAVE_RUNNING, Top
-from kcluster.tui.overview.load_figures import LoadState, OtherTerminalLoads
+from kcluster.tui.overview.load_figures import NO_VERDICT, LoadState
+from kcluster.tui.widgets.lines import plain_text
 from tests.support.tui import examples
-from tests.support.tui.screens import picture, text_of
+from tests.support.tui.screens import draw, picture, text_of
 from tests.support.tui.written_cluster import ALL, BROKERS, WrittenCluster
 
 LOST = PublishedVerdict(
@@ -33,6 +33,7 @@ LOST = PublishedVerdict(
         )
     ],
 )
+OK = replace(LOST, verdict="ok", lost=0, findings=[])
 
 
 def published(
@@ -61,11 +62,8 @@ def published(
     )
 
 
-def test_a_load_of_another_terminal_is_shown_with_its_rate_and_its_verdict(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_load_of_another_terminal_is_shown_with_its_rate_and_its_verdict() -> None:
     loads = [published("one", 7, 1_500, 2.0)]
-    monkeypatch.setattr("kcluster.tui.pages.overview.list_loads", lambda name: loads)
     view = examples.view_after_a_kill()
     view.other_loads.update([published("one", 7, 1_000, 1.0)])
     view.other_loads.update(loads)
@@ -105,9 +103,9 @@ def test_the_verdict_of_the_last_load_has_its_age(
     now_ms = view.snapshot.at_ms
     view.other_loads.update([replace(published("one", 7, 1, 1.0, LOST), at_ms=now_ms - 40_000)])
     assert "load 40s ago" in picture(view, size)
-    monkeypatch.setattr("kcluster.basics.clock.wall_ms", lambda: now_ms - 300_000)
+    monkeypatch.setattr("kcluster.basics.clock.wall_ms", lambda: now_ms - 20_000)
     view.load.update(LOST)
-    assert "load 5m ago" in picture(view, size)
+    assert "load 20s ago" in picture(view, size)
 
 
 def test_the_load_of_this_screen_comes_first() -> None:
@@ -122,16 +120,33 @@ def test_the_load_of_this_screen_comes_first() -> None:
     assert view.shown_load is view.other_loads.newest
 
 
-def test_a_load_that_was_killed_is_no_longer_shown() -> None:
-    others = OtherTerminalLoads()
-    others.update([published("one", 7, 1, 1.0), published("two", 8, 1, 1.0)])
-    assert others.count == 2
-    others.update([published("two", 8, 1, 1.0, LOST)])
-    others.update([])
-    assert others.newest is not None, "a verdict stays"
-    others.update([published("three", 9, 1, 1.0)])
-    others.update([])
-    assert others.newest is None
+@pytest.mark.parametrize("is_earlier_own", [False, True])
+@pytest.mark.parametrize(("verdict", "text"), [(LOST, "LOST  lost 247"), (None, NO_VERDICT)])
+def test_an_earlier_verdict_does_not_hide_the_end_of_a_later_load(
+    verdict: PublishedVerdict | None, text: str, is_earlier_own: bool
+) -> None:
+    view = examples.view_after_a_kill()
+    now_ms = view.snapshot.at_ms
+    earlier = replace(published("earlier", 7, 1, 1.0, OK), at_ms=now_ms - 9_000)
+    if is_earlier_own:
+        view.other_loads.own.add(earlier.pid)
+        view.load = LoadState("over", report=OK, ended_ms=earlier.at_ms)
+    later = replace(published("later", 8, 1, 1.0, verdict), phase="over", at_ms=now_ms - 3_000)
+    for loads in ([earlier, later], [later, earlier], [later], []):
+        view.update_loads(loads)
+        shown = "\n".join(map(plain_text, draw(view, 120, 40)))
+        assert "last load 3s ago" in shown
+        assert text in shown
+    view.load = LoadState("over", report=OK, ended_ms=now_ms)
+    assert view.shown_load is view.load
+
+
+def test_a_load_whose_file_is_gone_has_no_verdict() -> None:
+    view = examples.view_after_a_kill()
+    view.update_loads([published("one", 7, 1, 1.0), published("two", 8, 1, 1.0)])
+    assert view.other_loads.count == 2
+    view.update_loads([])
+    assert view.shown_load.problem == NO_VERDICT
 
 
 class Feed:
@@ -197,16 +212,8 @@ def test_the_longest_gap_is_that_of_any_partition(
     assert "longest gap 30" in picture(view, (140, 40))
 
 
-def stop_own_load(
-    cluster: WrittenCluster, loads: Sequence[PublishedLoad], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Press g in a TUI whose load has the process id of `Feed`."""
-    monkeypatch.setattr("kcluster.tui.app.list_loads", lambda _: loads)
-    monkeypatch.setattr(Top, "run_in_thread", lambda _, function, then: then(function()))
-    app = Top(cluster.view)
-    app.view.load = LoadState("running")
-    app._load_thread = Feed()  # type: ignore[assignment]
-    app.handle_key("g", "g")
+WRITING = published("orders", 7, 1, 1.0)
+ENDING = replace(WRITING, phase="ending")
 
 
 def stalled_cluster() -> WrittenCluster:
@@ -217,31 +224,35 @@ def stalled_cluster() -> WrittenCluster:
     return cluster
 
 
+@pytest.mark.parametrize("is_own", [False, True])
 @pytest.mark.parametrize(
-    ("loads", "is_stalled"),
+    ("before", "after", "is_stalled"),
     [
-        ([published("orders", Feed.pid, 1, 1.0)], False),
-        ([published("orders", Feed.pid, 1, 1.0), published("orders", 8, 1, 1.0, LOST)], False),
-        ([published("orders", Feed.pid, 1, 1.0), published("orders", 8, 1, 1.0)], True),
-        ([published("other", Feed.pid, 1, 1.0), published("orders", 8, 1, 1.0, LOST)], True),
-        ([], True),
+        pytest.param([WRITING], [ENDING], False, id="stopped"),
+        pytest.param([WRITING], [replace(WRITING, phase="over")], False, id="killed"),
+        pytest.param([WRITING], [], False, id="gone"),
+        pytest.param([WRITING], [WRITING], True, id="writing"),
+        pytest.param([WRITING], [ENDING, published("orders", 8, 1, 1.0)], True, id="one of two"),
+        pytest.param([published("other", 7, 1, 1.0)], [], True, id="other topic"),
+        pytest.param([], [published("orders", 7, 1, 1.0, LOST)], True, id="ended earlier"),
     ],
-    ids=["alone", "after another", "beside another", "other topic", "not begun"],
 )
-def test_stopping_the_load_ends_only_its_own_stall(
-    loads: list[PublishedLoad], is_stalled: bool, monkeypatch: pytest.MonkeyPatch
+def test_the_end_of_a_load_ends_only_its_own_stall(
+    before: list[PublishedLoad], after: list[PublishedLoad], is_stalled: bool, is_own: bool
 ) -> None:
     cluster = stalled_cluster()
-    stop_own_load(cluster, loads, monkeypatch)
+    if is_own:
+        cluster.view.other_loads.own.add(WRITING.pid)
+    cluster.view.update_loads(before)
+    cluster.view.update_loads(after)
     cluster.run(1)
     assert ("had no writes" in cluster.overview()) == is_stalled
 
 
-def test_a_later_fault_stalls_the_topic_of_a_stopped_load_only_after_new_writes(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_later_fault_stalls_the_topic_of_a_stopped_load_only_after_new_writes() -> None:
     cluster = stalled_cluster()
-    stop_own_load(cluster, [published("orders", Feed.pid, 1, 1.0)], monkeypatch)
+    cluster.view.update_loads([WRITING])
+    cluster.view.update_loads([ENDING])
     cluster.states = dict.fromkeys(BROKERS, "running")
     cluster.run(10)
     cluster.pause(3)

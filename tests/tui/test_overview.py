@@ -25,11 +25,6 @@ from tests.tui.test_view import status_at
 SIZES = [(80, 24), (120, 36), (160, 50)]
 
 
-@pytest.fixture(autouse=True)
-def _no_loads(monkeypatch):
-    monkeypatch.setattr("kcluster.tui.pages.overview.list_loads", lambda name: [])
-
-
 def view_of(snapshot) -> View:
     view = View(name="dev")
     view.update(ClusterUpdate(snapshot, []))

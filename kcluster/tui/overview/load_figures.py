@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Final, Literal
 
 from kcluster.basics import clock
 from kcluster.tools.chaos.load.status_files import (
@@ -14,6 +14,8 @@ from kcluster.tools.chaos.load.status_files import (
     PublishedLoad,
     PublishedVerdict,
 )
+
+NO_VERDICT: Final = "no verdict: the load was ended before it could check its records"
 
 
 @dataclass(slots=True)
@@ -24,7 +26,7 @@ class LoadState:
     """Records per second. None until the load has reported twice."""
     report: PublishedVerdict | None = None
     ended_ms: int = 0
-    """The wall clock time of `report`."""
+    """The wall clock time of `report` or `problem`."""
     problem: str = ""
     command: str = ""
 
@@ -45,6 +47,7 @@ class LoadState:
     def fail(self, problem: str) -> None:
         self.phase = "failed"
         self.problem = problem
+        self.ended_ms = clock.wall_ms()
 
     @property
     def is_running(self) -> bool:
@@ -58,21 +61,21 @@ class OtherTerminalLoads:
     own: set[int] = field(default_factory=set)
     """The process ids of the loads that this TUI has started."""
     newest: LoadState | None = None
-    """The running load that started last. If none is running, it is the last one that has
-    finished."""
+    """The running load that started last. If none is running, it is the one that ended
+    last."""
     count: int = 0
     """The number of loads that run."""
     _run: str = ""
 
     def update(self, loads: Sequence[PublishedLoad]) -> None:
         others = [load for load in loads if load.pid not in self.own]
-        running = [load for load in others if load.verdict is None]
+        running = [load for load in others if load.phase != "over"]
         self.count = len(running)
         if not others:
             if self.newest is not None and self.newest.is_running:
-                self.newest = None  # it was killed
+                self.newest.fail(NO_VERDICT)  # Its file was deleted with the cluster.
             return
-        load = (running or others)[-1]
+        load = running[-1] if running else max(others, key=lambda load: load.at_ms)
         if self.newest is None or load.run != self._run:
             self.newest = LoadState(command=load.command)
             self._run = load.run
@@ -80,4 +83,6 @@ class OtherTerminalLoads:
         self.newest.update(load.figures)
         if load.verdict is not None:
             self.newest.update(load.verdict)
-            self.newest.ended_ms = load.at_ms  # The load may have ended before this TUI began.
+        elif load.phase == "over":
+            self.newest.fail(NO_VERDICT)
+        self.newest.ended_ms = load.at_ms  # The load may have ended before this TUI began.

@@ -9,7 +9,6 @@ from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import short_duration
 from kcluster.observe.outages import Outage
 from kcluster.observe.snapshot import PartitionStatus
-from kcluster.tools.chaos.load.status_files import PublishedLoad, list_loads
 from kcluster.tui import keys
 from kcluster.tui.keys import KeyBinding
 from kcluster.tui.overview import broker_cards, broker_table, partition_matrix, status_lines
@@ -150,7 +149,7 @@ def _newest_outage_line(view: View, width: int, *, is_active: bool) -> Line:
 
 
 def _load_panel_title(view: View) -> str:
-    if view.shown_load.phase == "over":
+    if view.shown_load.phase in ("over", "failed"):
         assert view.snapshot is not None
         return f"last load {short_duration(view.snapshot.at_ms - view.shown_load.ended_ms)} ago"
     if view.shown_load is view.load:
@@ -180,8 +179,6 @@ class Overview(Page):
             only="external"),
     )  # fmt: skip
     has_brokers = True
-    every_s = 1.0
-    draws_after_fetch = False
 
     def __init__(self, host: PageHost) -> None:
         super().__init__(host)
@@ -196,8 +193,6 @@ class Overview(Page):
         self._shown_groups: Sequence[WatchedGroup] = ()
         self._group_lines: tuple[object, list[Line]] = (None, [])
         """The state for which the groups were drawn last, and their lines."""
-        if self.view.is_external:
-            self.every_s = 0.0  # The page fetches only loads, which need a local cluster.
 
     def draw(self, width: int, height: int) -> list[Line]:
         view = self.view
@@ -256,14 +251,6 @@ class Overview(Page):
         rows = shown_rows(self.partitions, self._heights.partitions)
         of_groups = [tp for group in self._shown_groups for tp in group.history.partitions]
         return [*(row.tp for row in rows if isinstance(row, PartitionStatus)), *of_groups]
-
-    # --- loads of other terminals ---------------------------------------------------------
-
-    def fetch(self) -> list[PublishedLoad]:
-        return list_loads(self.view.name)
-
-    def apply_fetched(self, fetched: list[PublishedLoad]) -> None:
-        self.view.other_loads.update(fetched)
 
     # --- keys -----------------------------------------------------------------------------
 

@@ -3,7 +3,8 @@
     LoadStatusPublisher --> <cluster directory>/logs/load-PID-RUN.json --> list_loads --> TUIs
 
 A load replaces its file twice a second. The file of a load that has ended stays for a while, with
-the verdict. `list_loads` removes old files. This module imports little, because the TUI needs it.
+the verdict if it has one. `list_loads` removes old files. This module imports little, because the
+TUI needs it.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ SILENT_MS: Final = 30_000
 another program by now."""
 
 KEPT_MS: Final = 60_000
-"""How long the file of a finished load, with its verdict, is kept."""
+"""How long the file of a load that has ended is kept."""
 
 LOADS_MAX: Final = 20
 """Maximum number of loads that `list_loads` returns: the newest ones."""
@@ -81,7 +82,8 @@ class PublishedVerdict(msgspec.Struct, frozen=True, kw_only=True):
 
 
 LoadPhase: TypeAlias = Literal["running", "ending", "over"]
-"""A load that is ending waits for the replicas, and then reads them."""
+"""A load that is ending waits for the replicas, and then reads them. A load that is over has no
+verdict if it was killed."""
 
 
 class PublishedLoad(msgspec.Struct, frozen=True, kw_only=True):
@@ -181,10 +183,10 @@ def _read_status_file(path: Path) -> PublishedLoad | None:
     except (OSError, msgspec.DecodeError):
         return None
     age_ms = _now_ms() - load.at_ms
-    if load.verdict is not None:
-        return load if age_ms < KEPT_MS else None
+    if age_ms >= KEPT_MS:
+        return None
     is_running = age_ms < SILENT_MS and is_alive(load.pid)
-    return load if is_running else None
+    return load if is_running else msgspec.structs.replace(load, phase="over")
 
 
 def _has_live_writer(path: Path) -> bool:

@@ -64,7 +64,7 @@ def test_a_load_is_found_while_it_runs_and_afterwards_with_its_verdict(
     assert (load.phase, load.verdict) == ("over", verdict)
 
 
-def test_files_of_loads_that_ended_without_a_verdict_are_removed(
+def test_a_killed_load_is_over_without_a_verdict_until_its_file_is_removed(
     logs: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     code = (
@@ -82,6 +82,8 @@ def test_files_of_loads_that_ended_without_a_verdict_are_removed(
         process.kill()
     (logs / f"load-{process.pid}-a1.json.tmp").write_bytes(b"{")
     (logs / f"load-{os.getpid()}-b2.json").write_bytes(b"{")
+    assert [(load.phase, load.verdict) for load in list_loads("dev")] == [("over", None)]
+    monkeypatch.setattr(status_files, "KEPT_MS", -1)
     assert list_loads("dev") == []
     assert [path.name for path in logs.iterdir()] == [f"load-{os.getpid()}-b2.json"]
     monkeypatch.setattr(status_files, "SILENT_MS", -1)
