@@ -262,8 +262,9 @@ def _group_metrics(groups: Sequence[Group]) -> Iterator[Metric]:
     gauge = _MetricBuilder("consumergroup topic partition", offsets).gauge
     yield gauge(
         "kafka_consumergroup_lag",
-        "Records of the partition after the committed offset",
-        lambda p: p.lag,
+        "Records of the partition after the committed offset; NaN while its end is unknown",
+        # Without a sample, the sum for a group would look complete.
+        lambda p: math.nan if p.lag is None and p.committed is not None else p.lag,
     )
     yield gauge("kafka_consumergroup_current_offset", "Committed offset", lambda p: p.committed)
     members = _MetricBuilder("consumergroup", {(group.group,): group.members for group in groups})

@@ -231,8 +231,9 @@ class TopicFeeder:
     @property
     def has_no_lag(self) -> bool:
         """Whether the program has committed all records, also aborted ones. A marker may follow."""
-        lags = [part.lag for group in self.groups for part in group.partitions]
-        return all(lag is None or lag <= 1 for lag in lags)
+        parts = [part for group in self.groups for part in group.partitions]
+        lags = [part.lag for part in parts if part.committed is not None]
+        return all(lag is not None and lag <= 1 for lag in lags)
 
     def close(self) -> None:
         """Do nothing, because this feeder runs nothing in the background."""
