@@ -69,7 +69,7 @@ def test_the_list_of_topics_has_room_for_long_names_and_retentions() -> None:
 
 @pytest.mark.parametrize("width", [60, 80])
 def test_the_help_has_the_whole_text_of_each_key_and_term(width: int) -> None:
-    top = Top(View(name="dev"))
+    top = Top(examples.view_after_a_kill())
     words = words_of(Help(top, top.current_page, BAR), width)
     terms = [text for _, text, only in TERMS if only != "external"]
     for text in [*(key.text for key in top.view.available_keys(keys.KEYS)), *terms]:
