@@ -61,6 +61,7 @@ if TYPE_CHECKING:
     from kcluster.client_core.admin import Future as Future
     from kcluster.client_core.admin import Operation as Operation
     from kcluster.client_core.admin import Pause as Pause
+    from kcluster.client_core.admin import ReadClock as ReadClock
     from kcluster.client_core.admin import SendRequest as SendRequest
     from kcluster.client_core.admin import StartOperation as StartOperation
     from kcluster.client_core.classic_membership import MembershipSettings as MembershipSettings
@@ -140,7 +141,7 @@ _NAMES: Final = {
     "client.security.settings": "ClientSecurity",
     "client.share_consumer": "ShareConsumer",
     "client.transactions": "AsyncTransaction Transaction",
-    "client_core.admin": "SendRequest Future Operation Pause StartOperation",
+    "client_core.admin": "SendRequest Future Operation Pause ReadClock StartOperation",
     "client_core.consumer_settings": "ConsumerSettings",
     "client_core.deliveries": "DeliveredBatch Delivery FailedBatch",
     "client_core.group_consumer": "PartitionsAssigned PartitionsRevoked",

@@ -14,7 +14,6 @@ import asyncio
 import concurrent.futures
 import contextlib
 import threading
-import time
 from typing import Any, Final, TypeVar
 
 from kcluster.basics import clock
@@ -153,7 +152,7 @@ class AsyncRunner(ClientRunner):
                 break
             if step.result():
                 return True
-            time.sleep(TURN_S)
+            clock.sleep(TURN_S)
             self._raise_pending_error()
         return False
 

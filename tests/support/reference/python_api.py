@@ -59,7 +59,7 @@ ALIASES = {
 
 INTERNAL_NAMES = {
     "ClusterImage", "ConnectionLost", "Future", "Message", "Operation", "Pause", "ResponseReceived",
-    "SendRequest", "StartOperation", "Transport",
+    "ReadClock", "SendRequest", "StartOperation", "Transport",
 }  # fmt: skip
 INTERNAL_MEMBERS = {
     "Admin.ask", "Admin.do", "Cluster.image", "CopyProblem.to_error",
