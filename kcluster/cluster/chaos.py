@@ -152,7 +152,7 @@ class Chaos:
 
         When the scenario has ended, it raises UsageError as `wait` does, so that a loop does not
         wait for faults that cannot come."""
-        from kcluster.observe.fault_history import count_injected_faults  # noqa: PLC0415 - rarely needed
+        from kcluster.observe.timeline.faults import count_injected_faults  # noqa: PLC0415 - rarely needed
         from kcluster.processes.datadir.journal import read_events  # noqa: PLC0415
 
         if not self._thread.is_alive():

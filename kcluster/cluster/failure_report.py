@@ -14,6 +14,7 @@ from kcluster.basics.wording import join_truncated, pluralize
 from kcluster.cluster.cluster import Cluster
 from kcluster.core.traces import BrokerStalled
 from kcluster.errors import KclusterError
+from kcluster.observe.event_traces import is_kind
 from kcluster.observe.readers import describe_readers
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.supervisor_client.entries import own_entries
@@ -60,7 +61,7 @@ def report_lines(cluster: Cluster, since_ns: int, log_copy_dir: Path | None) -> 
 
 
 def _explains_other_events(event: ClusterEvent) -> bool:
-    return event.type == "chaos" or event.event == BrokerStalled.__name__
+    return event.type == "chaos" or is_kind(event, BrokerStalled)
 
 
 def _skipped_lines(cluster: Cluster, since_ns: int) -> Iterator[str]:

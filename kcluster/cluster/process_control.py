@@ -21,7 +21,7 @@ from kcluster.cluster.process_selector import ProcessSelector
 from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.cluster.user_warnings import warn_caller
 from kcluster.errors import ArgumentError, InvalidInput, TimedOut
-from kcluster.observe.failover_timeline import FailoverStep
+from kcluster.observe.failover_steps import FailoverStep
 from kcluster.supervisor_client.process_commands import ProcessCommand
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.servers import ProcessStateName
@@ -83,9 +83,9 @@ def failover(
         raise error
     if result.ahead is not None:
         return FailoverResult([result.ahead.killed], [], result.ahead.lost)
-    [timeline] = result.timelines
-    ids = [process_id_for_json(id, connection.first_id) for id in timeline.victims]
-    return FailoverResult(ids, kill.failover_steps(timeline, connection.first_id))
+    [failover] = result.failovers
+    ids = [process_id_for_json(id, connection.first_id) for id in failover.victims]
+    return FailoverResult(ids, kill.failover_steps(failover, connection.first_id))
 
 
 def _plan_kill(

@@ -352,6 +352,19 @@ class BrokerStalled(Trace, frozen=True):
         return f"waited {duration} for its disk" if self.is_disk else f"did not run for {duration}"
 
 
+class BrokerUnconfirmed(Trace, frozen=True):
+    """A broker has stalled for so long that it may have been fenced. It serves no clients until the
+    coordinator has confirmed its registration."""
+
+    broker_id: int
+
+
+class BrokerConfirmed(Trace, frozen=True):
+    """The coordinator has confirmed the registration of such a broker, which serves again."""
+
+    broker_id: int
+
+
 class Warned(Trace, frozen=True, repr_omit_defaults=True):
     """A warning for the user that has no trace class of its own."""
 

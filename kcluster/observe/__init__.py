@@ -3,6 +3,7 @@
 remote/            the state and the events of any Kafka cluster, from Kafka's own requests
 files/             reads and checks the files of a cluster
 diagnosis/         what is wrong with a cluster, and the way back
+timeline/          what broke, when and why, from events
 snapshot           the state of all brokers and partitions as one value
 build_status       makes a snapshot from what the processes report
 watch              keeps a snapshot up to date with what the processes send
@@ -19,11 +20,10 @@ recovery_deadline  decides how long to wait for a cluster that recovers
 local_time         the times of events, for users
 event_texts        the type and the sentence of the event for each trace of a server
 event_traces       the traces of the supervisor; reads all events back as traces
-failover_timeline  the steps of a failover, from events
-outages            what each fault did, from events
-down_processes     which processes serve nobody, from events
-partition_outages  when each partition took no writes, from events and two snapshots
-topic_impact       those outages and possible losses for users, with their reasons
+old_events         the fields that earlier releases did not store in events
+failover_steps     the steps of a failover after a kill
+write_obstacles    decides whether a partition takes writes, and why not
+topic_impact       the outages and possible losses of partitions, with their reasons
 write_stalls       the partitions whose steady writes a fault has stopped
 change_texts       says what a kill, a pause or a start has changed in leaders and ISRs
 outage_texts       describes an outage in one sentence
@@ -33,6 +33,5 @@ redeliveries       which records of share groups came back or were archived, fro
 in_flight_records  the records that share groups have in flight, and who holds them
 leaderships        when brokers began to lead a partition, and with which log
 lost_records       which records are gone when a follower removes them
-process_history    the last events of each process
-fault_history      the faults in a journal, as causes of what followed
+process_causes     what a process had to do with a change
 """

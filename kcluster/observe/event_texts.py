@@ -128,6 +128,10 @@ def _describe_cluster_trace(trace: t.Trace) -> tuple[str, str] | None:
             return "broker", f"fenced: {CAUSES.get(cause, cause)}{silence}"
         case t.BrokerStalled():
             return "broker", trace.description
+        case t.BrokerUnconfirmed():
+            return "broker", "serves no clients until the coordinator confirms its registration"
+        case t.BrokerConfirmed():
+            return "broker", "confirmed by the coordinator: it serves clients again"
         case t.BrokerUnfenced():
             return "broker", "unfenced: it serves clients, and may lead partitions"
         case t.BrokerRegistered(broker_epoch=epoch, restart=restart):

@@ -7,14 +7,15 @@ these classes and of their fields, so the names must not change.
 """
 
 # Annotations are not postponed here: msgspec would compile each of them when a process starts.
-from typing import ClassVar, Final, TypeVar
+from typing import ClassVar, Final, TypeAlias, TypeVar
 
 import msgspec
 
-from kcluster.basics.partitions import parse_partition_name
-from kcluster.core.traces import Trace, WarningKind, leaf_classes
+from kcluster.basics.process_ids import COORDINATOR
+from kcluster.core.traces import Trace, leaf_classes
+from kcluster.observe.old_events import derive_missing_fields
 from kcluster.wire.bus.events import ClusterEvent
-from kcluster.wire.bus.faults import FaultKind
+from kcluster.wire.bus.faults import DiskFault, FaultKind, LinkFault
 
 
 class SupervisorTrace(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -79,6 +80,10 @@ class Signalled(ChaosTrace, frozen=True):
     signal: str
     power_loss: bool = False
 
+    @property
+    def is_deadly(self) -> bool:
+        return self.signal in ("SIGKILL", "SIGTERM", "SIGINT")
+
 
 class Asked(ChaosTrace, frozen=True):
     """A command asked a process to stop."""
@@ -117,11 +122,36 @@ class FaultSet(FaultTrace, frozen=True):
 
     is_slow_disk: bool
     """Whether the fault delays the writes of a disk."""
+    processes: list[int]
+    """The processes that the fault names, or one side of a link. The coordinator is -2. An empty
+    list stands for all brokers, or for all processes that are not on the other side."""
+    peers: list[int] = []
+    """The other side of a link, in the same form."""
+    is_one_way: bool = False
+    """Whether a link fault affects only the messages from `processes` to `peers`."""
+    fails_writes: bool = False
+    """Whether the fault makes the writes of a disk fail."""
 
     @property
     def text(self) -> str:
         """Such as "link 1-2 drops all messages"."""
         return f"{self.kind} {self.target} {self.effect}"
+
+    def can_remove(self, id: int) -> bool:
+        """Whether the fault can cost this broker its leaderships, or its place in an ISR."""
+        named = {*self.processes, *self.peers} - {COORDINATOR}
+        return self.kind in ("link", "disk") and (id in named or not named)
+
+    def can_delay(self, id: int, other: int) -> bool:
+        """Whether the fault can delay the messages between two processes: it affects their link, or
+        slows the disk of the first. A process writes with its only thread."""
+        if self.kind == "link":
+            link = LinkFault(self.processes, self.peers, is_one_way=self.is_one_way)
+            return link.affects(id, other) or link.affects(other, id)
+        return self.is_slow_disk and DiskFault(self.processes).is_applied_by(id)
+
+    def can_fail_log(self, id: int) -> bool:
+        return self.fails_writes and DiskFault(self.processes).is_applied_by(id)
 
 
 class FaultHealed(FaultTrace, frozen=True):
@@ -132,14 +162,20 @@ class FaultEnded(FaultTrace, frozen=True):
     """A fault ended in another way, for example with the cluster."""
 
 
-CLASSES: Final[dict[str, type[Trace | SupervisorTrace]]] = {
+EventTrace: TypeAlias = Trace | SupervisorTrace
+
+CLASSES: Final[dict[str, type[EventTrace]]] = {
     cls.__name__: cls for cls in (*leaf_classes(Trace), *leaf_classes(SupervisorTrace))
 }
 
-T = TypeVar("T", bound=Trace | SupervisorTrace)
+T = TypeVar("T", bound=EventTrace)
 
 
-def trace_of(event: ClusterEvent) -> Trace | SupervisorTrace | None:
+def is_kind(event: ClusterEvent, *kinds: type[EventTrace]) -> bool:
+    return CLASSES.get(event.event) in kinds
+
+
+def trace_of(event: ClusterEvent) -> EventTrace | None:
     """Convert a journal event to the typed struct of its kind. Fields that an older release did not
     write have their defaults. Return None if the event has no class here, or its fields do not fit
     the class."""
@@ -154,19 +190,4 @@ def convert_event(event: ClusterEvent, kind: type[T]) -> T:
     """Convert a journal event to the typed struct `kind`. The caller must know from `trace_of` that
     the event has this type."""
     place = {"topic": event.topic, "partition": event.partition}
-    return msgspec.convert(_derive_missing_fields(event) | event.fields | place, kind)
-
-
-def _derive_missing_fields(event: ClusterEvent) -> dict[str, str | int | bool]:
-    """Return the fields that older releases did not store, derived from the text fields of
-    the event. Old journals do not change, so matching their wording is safe. A field that the event
-    does have takes precedence."""
-    match event.event, event.fields:
-        case "Died", {"how": str(how)}:
-            return {"is_commanded": how.endswith(" by command")}
-        case "FaultSet", {"effect": str(effect)}:
-            return {"is_slow_disk": "delays " in effect}
-        case "Warned", {"kind": WarningKind.LOG_DAMAGED | WarningKind.COMMITTED_TRUNCATED}:
-            if tp := parse_partition_name(event.text.partition(" ")[0].removesuffix(":")):
-                return {"of_topic": tp.topic, "of_partition": tp.partition}
-    return {}
+    return msgspec.convert(derive_missing_fields(event) | event.fields | place, kind)

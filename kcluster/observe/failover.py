@@ -1,6 +1,6 @@
 """Kills processes and follows the failover through the events of the supervisor.
 
-    metadata image --> kill --> events --> Timeline --> ends when the awaited stage is reached
+    metadata image --> kill --> events --> Timeline --> Failover, which ends at the awaited stage
 
 When events are missing, or when the time is over, the metadata image and the states of the
 processes are read again, so that no step is overlooked.
@@ -14,7 +14,8 @@ from functools import cached_property
 from kcluster.basics import clock
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.observe.build_status import request_metadata_image
-from kcluster.observe.failover_timeline import STAGES, Timeline
+from kcluster.observe.failover_steps import STAGES, Failover
+from kcluster.observe.timeline.timeline import Timeline
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus import servers as bus
@@ -23,9 +24,12 @@ from kcluster.wire.bus.events import ClusterEvent
 DEADLINE_CHECK_MS = 200
 """How often the deadline is checked while no events arrive."""
 
+INTERVALS_MAX = 10
+"""The steps need no history, and kills may be repeated for hours."""
+
 
 class FailoverRunner:
-    """Kills processes, one command after another, and records the timeline of each failover."""
+    """Kills processes, one command after another, and records the steps of each failover."""
 
     def __init__(
         self,
@@ -41,7 +45,7 @@ class FailoverRunner:
         self._bus = bus
         self._is_over = is_over
         self._follower_client = follower_client
-        self._last_seq = -1
+        self._timeline = Timeline(INTERVALS_MAX)
 
     @cached_property
     def _event_stream(self) -> Iterator[list[ClusterEvent]]:
@@ -51,43 +55,33 @@ class FailoverRunner:
         next(events)
         return events
 
-    def kill_and_follow(self, command: c.Kill, until: str, timeout_ms: int) -> Timeline:
-        """Kill the processes that `command` names, and return the timeline of the failover when it
-        reaches the stage `until` or times out; the timeline shows which. With "none" for `until`,
-        do not wait. Raises UsageError when the supervisor refuses the kill."""
-        image = None
-        if until in STAGES:
-            _ = self._event_stream  # The events begin before the image is read.
-            image = self._read_state()[0]
-        timeline = Timeline(command.ids, image)
-        timeline.add_kill(self._control.run_command(command).moments)
+    def kill_and_follow(self, command: c.Kill, until: str, timeout_ms: int) -> Failover:
+        """Kill the processes that `command` names, and return the failover when it reaches the
+        stage `until` or times out. With "none" for `until`, do not wait. Raises UsageError when the
+        supervisor refuses the kill."""
         if until not in STAGES:
-            return timeline
+            return Failover(self._control.run_command(command).moments, None)
+        stream = self._event_stream  # The events begin before the image is read.
+        image = self._read_state()[0]
+        failover = Failover(self._control.run_command(command).moments, image)
+        self._timeline.followed = list(failover.victims.values())
         deadline = clock.monotonic() + timeout_ms / 1000
-        for events, is_whole in self._next_events():
-            timeline.add_events(events)
+        events: list[ClusterEvent] = []
+        while True:
+            self._timeline.gaps.clear()
+            self._timeline.apply(events)
             is_late = clock.monotonic() > deadline
-            if not timeline.is_reached(until) and (is_late or not is_whole):
-                timeline.infer_missed_steps(*self._read_state(), clock.monotonic_ns())
-            if is_late or self._is_over() or timeline.is_reached(until):
-                break
-        return timeline
+            if not failover.is_reached(until) and (is_late or self._timeline.gaps):
+                failover.infer_missed_steps(*self._read_state(), clock.monotonic_ns())
+            if is_late or self._is_over() or failover.is_reached(until):
+                self._timeline.followed = []
+                return failover
+            events = next(stream)
 
     def discard_events_until(self, until_s: float) -> None:
-        """Wait until `until_s` (monotonic time) and discard the events, because a subscriber has to
-        read all events."""
-        for _ in self._next_events():
-            if clock.monotonic() >= until_s or self._is_over():
-                return
-
-    def _next_events(self) -> Iterator[tuple[list[ClusterEvent], bool]]:
-        """Yield (new events, whether no events are missing before them)."""
-        yield [], True
-        for events in self._event_stream:
-            is_whole = not events or self._last_seq < 0 or events[0].seq == self._last_seq + 1
-            if events:
-                self._last_seq = events[-1].seq
-            yield events, is_whole
+        """Wait until `until_s` (monotonic time). Meanwhile, a subscriber has to read all events."""
+        while clock.monotonic() < until_s and not self._is_over():
+            self._timeline.apply(next(self._event_stream))
 
     def _read_state(self) -> tuple[ClusterImage | None, list[bus.ProcessState]]:
         states = self._control.process_states()

@@ -11,11 +11,16 @@ from typing import Final
 
 import msgspec
 
-from kcluster.core.traces import BecameLeader
+from kcluster.core.traces import BecameLeader, Elected
+from kcluster.observe.event_traces import convert_event, is_kind
 from kcluster.wire.bus.events import ClusterEvent
 
 UNSAFE_SOURCES: Final = ("unclean", "lossy")
 """Values of `Elected.source` after which committed records may be missing."""
+
+
+def is_unsafe_election(event: ClusterEvent) -> bool:
+    return is_kind(event, Elected) and convert_event(event, Elected).source in UNSAFE_SOURCES
 
 
 class Leadership(msgspec.Struct, frozen=True, kw_only=True):

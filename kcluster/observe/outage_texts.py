@@ -10,8 +10,9 @@ from typing import Final
 
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import broker_names, duration_text, pluralize
-from kcluster.observe.event_traces import Died, FaultSet, Signalled, trace_of
-from kcluster.observe.outages import FirstWriteAfterElection, Outage, OutageKind, PartitionDowntimes
+from kcluster.observe.event_traces import Died, FaultSet, Signalled
+from kcluster.observe.timeline.outages import FirstWriteAfterElection, Outage, PartitionDowntimes
+from kcluster.observe.timeline.victims import OutageKind
 from kcluster.observe.write_stalls import STALL_MS, WriteStall
 
 WIDTH: Final = 110
@@ -60,13 +61,13 @@ def describe_outage(outage: Outage, width: int = WIDTH, stall: WriteStall | None
 
 def describe_trigger(outage: Outage) -> str:
     """Describe what began the outage: "broker 2 killed"."""
-    ids = sorted(outage.timelines)
+    ids = sorted(outage.victims)
     brokers = [id for id in ids if id != COORDINATOR]
     name = broker_names(brokers) if brokers else ""
     if COORDINATOR in ids:
         name = f"coordinator and {name}" if name else "coordinator"
     silently = " silently" if any(victim.is_silent for victim in outage.victims.values()) else ""
-    match begun := trace_of(outage.begun):
+    match begun := outage.trigger:
         case FaultSet():
             return begun.text
         case Signalled(power_loss=True) if outage.kind == "killed":
@@ -82,10 +83,9 @@ def outage_effects(outage: Outage, stall: WriteStall | None = None) -> list[str]
     """List what followed from the outage, the most important first. `stall` has the partitions that
     still get no writes."""
     is_stalled = stall is not None
-    state = len(outage.events) + outage.more, outage.is_over, is_stalled
-    if outage.facts[0] != state:
-        outage.facts = state, list(_effect_texts(outage, is_stalled=is_stalled))
-    facts = outage.facts[1]
+    if is_stalled not in outage.facts:
+        outage.facts[is_stalled] = list(_effect_texts(outage, is_stalled=is_stalled))
+    facts = outage.facts[is_stalled]
     return facts if stall is None else [_describe_stall(stall), *facts]
 
 
@@ -100,9 +100,12 @@ def _describe_stall(stall: WriteStall, *, may_name: bool = True) -> str:
 
 
 def _effect_texts(outage: Outage, *, is_stalled: bool) -> Iterator[str]:
+    if outage.has_gap:
+        yield "its effects are unknown, because events are missing"
+        return
     begun_ns = outage.begun_ns
     moved = outage.moved_leaders
-    removed = outage.isr_removals
+    removed = outage.shrunk_ns
     after = "in" if outage.kind in ("killed", "stopped", "failed") else "after"
     yield from _describe_affected_partitions(outage.without_leader, "without a leader")
     if moved:
@@ -148,8 +151,10 @@ def _describe_write_gap(outage: Outage, write: FirstWriteAfterElection) -> list[
 
 def _describe_recovery(outage: Outage) -> str:
     """Say whether the outage is over, and how long it took."""
-    returned_ns = outage.processes_back_at_ns
-    in_sync_ns = outage.isr_rejoined_at_ns
+    victims = outage.victims.values()
+    returns_ns = [victim.returned_ns for victim in victims]
+    returned_ns = max(returns_ns, default=0) if all(returns_ns) else 0
+    in_sync_ns = max((at_ns for victim in victims for at_ns in victim.back_ns.values()), default=0)
     if not outage.is_over:
         if returned_ns:
             return "not in sync yet"
@@ -163,7 +168,7 @@ def _describe_recovery(outage: Outage) -> str:
         return f"in sync again {duration_text((in_sync_ns - returned_ns) / 1e6)} after it was back"
     if in_sync_ns:
         return f"in sync again after {duration_text((in_sync_ns - outage.begun_ns) / 1e6)}"
-    has_led = any(victim.led for victim in outage.victims.values())
+    has_led = any(victim.unled or victim.elected_ns for victim in victims)
     if outage.kind in ("paused", "fault") and not has_led:
         return "no leader moved"
     return (

@@ -1,7 +1,7 @@
 """The history of a partition with the cause of each change, as `kcluster why` shows it. No I/O.
 
-    events --> sorted by time --> what each process was doing (ProcessHistories)
-                              '-> changes of the partition, each with a chain of causes
+    events --> Timeline: what each process was doing --> ProcessCauses
+           '-> sorted by time --> changes of the partition, each with a chain of causes
 
 Gaps are shown as gaps: a journal that begins later than the partition, missing events, and a change
 whose cause no event contains (UNKNOWN).
@@ -9,7 +9,6 @@ whose cause no event contains (UNKNOWN).
 
 from __future__ import annotations
 
-import itertools
 from collections.abc import Iterable, Sequence
 from operator import attrgetter
 from typing import Literal, TypeAlias
@@ -20,17 +19,21 @@ from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.basics.wording import pluralize
 from kcluster.core import traces as t
 from kcluster.core.traces import ControllerCause
-from kcluster.observe.event_traces import convert_event, trace_of
+from kcluster.observe.event_traces import convert_event, is_kind, trace_of
 from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership, LeadershipTracker
 from kcluster.observe.lost_records import LostRecords, describe_lost_records
-from kcluster.observe.process_history import (
+from kcluster.observe.process_causes import (
     UNKNOWN,
     FormatTime,
-    ProcessHistories,
+    ProcessCauses,
     TurnKey,
+    exit_cause,
     format_elapsed,
     loop_iteration_key,
 )
+from kcluster.observe.timeline.intervals import time_order
+from kcluster.observe.timeline.partitions import FENCING_CAUSES
+from kcluster.observe.timeline.timeline import Timeline
 from kcluster.wire.bus.events import (
     ClusterEvent,
     describe_log_behind,
@@ -41,13 +44,6 @@ from kcluster.wire.bus.events import (
     log_reset_cause,
 )
 
-FENCINGS = (
-    ControllerCause.PROCESS_ENDED,
-    ControllerCause.SESSION_EXPIRED,
-    ControllerCause.BROKER_RESTARTED,
-)
-"""Causes of changes that follow from the fencing of a broker."""
-
 SOURCES = {
     "elr": "elected from the ELR",
     "unclean": "elected uncleanly, so records may be missing",
@@ -55,11 +51,6 @@ SOURCES = {
     "preferred": "the preferred leader",
 }
 """By the `source` of an election: how the new leader was chosen."""
-
-BOOTED_NS = 60 * 10**9
-"""When the monotonic time falls by more than this limit from one event to the next, the machine has
-booted. Events of several processes may be out of order by less."""
-
 
 ChangeKind: TypeAlias = Literal[
     "created", "deleted", "leader", "isr", "leads", "committed", "truncated", "reset", "lost",
@@ -105,106 +96,62 @@ class PartitionHistory(msgspec.Struct, frozen=True):
         return TopicPartition(self.topic, self.partition)
 
 
-def empty_history(
-    events: Sequence[ClusterEvent], tp: TopicPartition, format_clock: FormatTime
-) -> PartitionHistory:
-    """Return a history of `tp` that has no changes, and only says when the journal begins and which
-    processes exited before the journal begins. `events` are in journal order."""
-    first = first_event_after_gap(events)
-    if first is None:
-        return PartitionHistory(
-            topic=tp.topic,
-            partition=tp.partition,
-            is_whole=False,
-            journal_begins_ms=events[0].at_ms if events else 0,
-            changes=[],
-            leaderships=[],
-        )
-    processes = ProcessHistories(format_clock)
-    ends = {}
-    for event in itertools.takewhile(lambda event: event.seq < first.seq, events):
-        processes.apply(event)
-        if event.event == "Died":
-            text = f"{event.subject} exited"
-            cause = processes.exit_cause(event.broker)
-            ends[event.broker] = PartitionChange(
-                seq=event.seq, at_ms=event.at_ms, kind="ended", text=text, causes=[cause]
-            )
-    earlier_ends = sorted(ends.values(), key=attrgetter("seq"))
-    return PartitionHistory(
-        topic=tp.topic,
-        partition=tp.partition,
-        is_whole=False,
-        journal_begins_ms=first.at_ms,
-        changes=[],
-        leaderships=[],
-        earlier_ends=earlier_ends,
-    )
-
-
-def explain_partition(
-    events: Iterable[ClusterEvent], tp: TopicPartition, format_clock: FormatTime
-) -> PartitionHistory | None:
-    """Return the history of `tp` with the cause of each change, or None if no event is about it.
-    `events` are in journal order."""
-    return explain_partitions(events, [tp], format_clock).get(tp)
-
-
 def explain_partitions(
-    events: Iterable[ClusterEvent], tps: Iterable[TopicPartition], format_clock: FormatTime
+    events: Sequence[ClusterEvent], tps: Iterable[TopicPartition], format_clock: FormatTime
 ) -> dict[TopicPartition, PartitionHistory]:
-    """The histories of several partitions, as far as the journal has events about them."""
-    journal = list(events)
-    processes = ProcessHistories(format_clock)
-    partitions = {tp: _HistoryBuilder(tp, processes) for tp in sorted(tps)}
-    topics = {tp.topic for tp in partitions}
+    """Return the history of each partition, with the cause of each change. `events` are in journal
+    order. If none is about a partition, its history has no changes."""
+    timeline = Timeline(has_partitions=False)
+    journal = timeline.apply_journal(events)
+    causes = ProcessCauses(timeline, format_clock)
+    builders = {tp: _HistoryBuilder(tp, causes) for tp in tps}
+    topics = {tp.topic for tp in builders}
 
     def builders_for_event(event: ClusterEvent) -> list[_HistoryBuilder]:
         if event.partition < 0:
-            return [builder for tp, builder in partitions.items() if tp.topic == event.topic]
+            return [builder for tp, builder in builders.items() if tp.topic == event.topic]
         tp = TopicPartition(event.topic, event.partition)
-        return [partitions[tp]] if tp in partitions else []
+        return [builders[tp]] if tp in builders else []
 
-    ordered = [event for event in sort_by_time(journal) if not event.topic or event.topic in topics]
+    ordered = sorted((event for event in journal if event.topic in topics), key=time_order)
     for event in ordered:
-        if event.type == "election":
-            for partition in builders_for_event(event):
-                partition.preload_election(event)
-        elif event.event == t.BrokerStalled.__name__:
-            processes.preload_stall(event)
+        if is_kind(event, t.Elected):
+            for builder in builders_for_event(event):
+                builder.preload_election(event)
     for event in ordered:
-        if not event.topic:
-            processes.apply(event)
-            continue
-        for partition in builders_for_event(event):
-            partition.apply(event)
-    gaps = [pair for pair in itertools.pairwise(journal) if pair[1].seq > pair[0].seq + 1]
-    histories = {}
-    for tp, partition in partitions.items():
-        if partition.is_known:
-            empty = empty_history(journal, tp, format_clock)
-            histories[tp] = msgspec.structs.replace(
-                empty,
-                is_whole=partition.is_whole,
-                changes=_insert_journal_gaps(partition.changes, gaps),
-                leaderships=partition.leaderships.entries,
-                earlier_ends=[] if partition.is_whole else empty.earlier_ends,
-            )
-    return histories
+        for builder in builders_for_event(event):
+            builder.apply(event)
+    first = first_event_after_gap(journal)
+    earlier_ends = _exits_before(timeline, first) if first else []
+    first = first or next(iter(journal), None)
+    return {
+        tp: PartitionHistory(
+            topic=tp.topic,
+            partition=tp.partition,
+            is_whole=builder.is_whole,
+            journal_begins_ms=first.at_ms if first else 0,
+            changes=_insert_journal_gaps(builder.changes, timeline.gaps),
+            leaderships=builder.leaderships.entries,
+            earlier_ends=[] if builder.is_whole else earlier_ends,
+        )
+        for tp, builder in builders.items()
+    }
 
 
-def sort_by_time(events: Sequence[ClusterEvent]) -> list[ClusterEvent]:
-    """Sort events by the time at which they happened. The journal has the order of arrival."""
-    boots = {}
-    boot = 0
-    newest = 0
-    for event in events:
-        if event.monotonic_ns < newest - BOOTED_NS:
-            boot = boot + 1
-            newest = 0
-        newest = max(newest, event.monotonic_ns)
-        boots[event.seq] = boot
-    return sorted(events, key=lambda event: (boots[event.seq], event.monotonic_ns, event.seq))
+def _exits_before(timeline: Timeline, first: ClusterEvent) -> list[PartitionChange]:
+    """Return the last exit of each process before this event."""
+    exits = {}
+    for id, intervals in timeline.processes.intervals.items():
+        for interval in intervals:
+            if (died := interval.died) is not None and died.seq < first.seq:
+                exits[id] = PartitionChange(
+                    seq=died.seq,
+                    at_ms=died.at_ms,
+                    kind="ended",
+                    text=f"{died.subject} exited",
+                    causes=[exit_cause(interval)],
+                )
+    return sorted(exits.values(), key=attrgetter("seq"))
 
 
 def _insert_journal_gaps(
@@ -235,12 +182,8 @@ def _insert_journal_gaps(
 class _HistoryBuilder:
     """Builds the changes of one partition, event by event."""
 
-    def __init__(self, tp: TopicPartition, processes: ProcessHistories) -> None:
-        """`processes` supplies the causes of changes.
-
-        The caller applies the process events to `processes`, in time order with the events of this
-        partition."""
-        self.is_known = False
+    def __init__(self, tp: TopicPartition, processes: ProcessCauses) -> None:
+        self._is_known = False
         self.is_whole = False
         self.changes: list[PartitionChange] = []
         self._tp = tp
@@ -283,16 +226,16 @@ class _HistoryBuilder:
 
     def apply(self, event: ClusterEvent) -> None:
         """Apply the next event about the partition, or about its whole topic."""
-        self.is_known |= event.partition >= 0
+        self._is_known |= event.partition >= 0
         match trace := trace_of(event):
             case t.TopicCreated(_, partitions, factor) if partitions > self._tp.partition:
-                self.is_known = True
+                self._is_known = True
                 self.is_whole |= not self.changes
                 self._reset_state()
                 self._created_seq = event.seq
                 count = pluralize(partitions, "partition")
                 self._add_change(event, "created", f"created: {count}, replication factor {factor}")
-            case t.TopicDeleted() if self.is_known:
+            case t.TopicDeleted() if self._is_known:
                 self._add_change(event, "deleted", "deleted")
                 self._reset_state()
             case t.Elected():
@@ -440,7 +383,7 @@ class _HistoryBuilder:
         if self._high_watermark >= 0:
             text += f", high watermark {self._high_watermark}"
         self._add_change(event, "leads", text)
-        registered = self._processes.last_event(event.process, t.BrokerRegistered)
+        registered = self._processes.last_event(event.process, t.BrokerRegistered, event)
         caught_up_seq = self._caught_up_seqs.get(event.process, self._created_seq)
         has_restarted = registered is not None and registered.seq > caught_up_seq
         self.leaderships.on_became_leader(event, trace, has_restarted=has_restarted)
@@ -494,8 +437,8 @@ class _HistoryBuilder:
             return processes.controller_restart_causes(
                 event, "waited for its brokers before it elected leaders"
             )
-        gone = processes.first_fenced.get(loop_iteration_key(event))
-        if cause in FENCINGS and gone is not None:
+        gone = processes.first_fenced(event)
+        if cause in FENCING_CAUSES and gone is not None:
             chain = processes.fencing_causes(gone, event)
             return ["there was no leader, and no other replica to wait for", *chain]
         return [UNKNOWN]
@@ -527,14 +470,14 @@ class _HistoryBuilder:
         ISR."""
         processes = self._processes
         match cause:
-            case _ if cause in FENCINGS:
+            case _ if cause in FENCING_CAUSES:
                 return processes.fencing_causes(id, event)
             case ControllerCause.SHUTTING_DOWN:
                 return processes.shutdown_causes(id, event)
             case ControllerCause.FELL_BEHIND:
                 return self._lag_causes(event, id)
             case ControllerCause.RECORDS_LOST:
-                return processes.record_loss_causes(id)
+                return processes.record_loss_causes(id, event)
             case ControllerCause.OLD_FILES:
                 return [f"broker {id} registered with files from an earlier run than its last one"]
             case ControllerCause.LOG_BEHIND:
@@ -550,7 +493,7 @@ class _HistoryBuilder:
                 if offline is None:
                     return [first, UNKNOWN]
                 why = convert_event(offline, t.LogOffline).cause
-                return [first, why, *processes.faults.describe_disk_fault(id, offline)]
+                return [first, why, *processes.log_failure_causes(id, offline, event)]
         return [UNKNOWN]
 
     def _short_log_causes(self, id: int) -> list[str]:
@@ -591,7 +534,7 @@ class _HistoryBuilder:
         if added is not None and (left is None or left.seq < added.seq):
             elapsed = format_elapsed(added, event)
             return [f"broker {id} caught up, {elapsed} after a reassignment had added it"]
-        return self._processes.describe_catch_up(id, left, event)
+        return self._processes.catch_up_causes(id, left, event)
 
 
 def _election_text(before: int, leader: int, epoch_before: int, epoch: int) -> str:

@@ -24,8 +24,8 @@ from kcluster.core.group_event_texts import (
     describe_unread_time,
 )
 from kcluster.observe.event_traces import trace_of
-from kcluster.observe.partition_history import PartitionChange, explain_partition
-from kcluster.observe.process_history import FormatTime
+from kcluster.observe.partition_history import PartitionChange, explain_partitions
+from kcluster.observe.process_causes import FormatTime
 from kcluster.observe.redeliveries import LineKind, ReturnedRecords, returned_records
 from kcluster.wire.bus.events import ClusterEvent, first_event_after_gap
 
@@ -121,7 +121,7 @@ def explain_group(
     traced = [(event, trace_of(event)) for event in events if is_about_group(event, group)]
     places = [trace.offsets_partition for _, trace in traced if isinstance(trace, t.GroupSettled)]
     offsets_tp = TopicPartition(OFFSETS_TOPIC, places[-1]) if places else None
-    led = explain_partition(events, offsets_tp, format_clock) if offsets_tp else None
+    led = explain_partitions(events, [offsets_tp], format_clock)[offsets_tp] if offsets_tp else None
     elections = [item for item in led.changes if item.kind == "leader"] if led else []
     traces = {event.seq: trace for event, trace in traced}
     builder = _GroupHistoryBuilder(

@@ -18,8 +18,9 @@ from kcluster.basics.wording import duration_text, join_truncated, join_with_and
 from kcluster.core import traces as t
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.observe.event_traces import PowerLost, trace_of
-from kcluster.observe.partition_outages import OutageState, PartitionOutage
 from kcluster.observe.snapshot import MIN_ISR, ClusterSnapshot
+from kcluster.observe.timeline.partitions import OutageState, PartitionOutage
+from kcluster.observe.write_obstacles import Obstacle
 from kcluster.wire.bus.events import ClusterEvent
 
 LINES_MAX: Final = 6
@@ -110,6 +111,11 @@ def explain_outage(
     conditions = [span.condition for span in outage.spans]
     live_replicas = min(condition.live_replicas for condition in conditions)
     if live_replicas >= partition.capped_min_isr:
+        if any(
+            it.obstacle is Obstacle.LEADER_UNCONFIRMED and it.is_coordinator_down
+            for it in conditions
+        ):
+            return "the coordinator was down, so it could not confirm the leader after a stall", ""
         if any(condition.is_coordinator_down for condition in conditions):
             return "the coordinator was down, so no leader or ISR could change", ""
         return NOT_FENCED, ""

@@ -30,6 +30,7 @@ from kcluster.observe.build_status import (
     build_snapshot,
     decode_image,
 )
+from kcluster.observe.event_traces import PowerLost, is_kind
 from kcluster.observe.silence import PROBE_S, SilenceDetector
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.supervisor_client.control import (
@@ -68,6 +69,8 @@ class ClusterUpdate(NamedTuple):
     snapshot: ClusterSnapshot
     events: list[ClusterEvent]
     """The events since the previous `ClusterUpdate`, in their order."""
+    journal: list[ClusterEvent] | None = None
+    """All earlier events, in the first update that the TUI gets from a supervisor."""
 
 
 class _WatchedProcess:
@@ -152,7 +155,7 @@ class ClusterWatch(ZmqClient):
         events = self._events
         self._events = []
         assert self._description is not None
-        self._lost_power.update(event.broker for event in events if event.event == "PowerLost")
+        self._lost_power.update(event.broker for event in events if is_kind(event, PowerLost))
         self._read_files_of_down_brokers(self._description)
         snapshot = build_snapshot(
             description=self._description,

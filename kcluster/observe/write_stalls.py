@@ -22,9 +22,9 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.core import traces as t
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.observe.diagnosis.availability import find_effects
-from kcluster.observe.event_traces import FaultSet, trace_of
-from kcluster.observe.outages import REMOVALS, WRITES_NS
+from kcluster.observe.event_traces import FaultSet, is_kind, trace_of
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
+from kcluster.observe.timeline.outages import REMOVALS, WRITES_NS
 from kcluster.wire.bus.events import ClusterEvent
 
 STALL_MS: Final = 2_000
@@ -199,6 +199,8 @@ class StallTracker:
         )
 
     def _apply_event(self, event: ClusterEvent, step_ms: int) -> None:
+        if not is_kind(event, FaultSet, t.Elected, t.FirstCommitted):
+            return
         writes = self._writes.get(TopicPartition(event.topic, event.partition))
         match trace_of(event):
             case FaultSet():

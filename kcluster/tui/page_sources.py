@@ -61,15 +61,19 @@ class CachedJournalSummary(Generic[T]):
         self._value: T | None = None
         self._read_to = 0
         """The sequence number of the last event that was read."""
+        self._read_to_ms = 0
+        """The latest time of these events. An emptied cluster numbers its events from 1 again."""
         self._read_again_s = 0.0
 
     def get(self, directory: Path, recent: Iterable[ClusterEvent]) -> T:
         """Return the value. `directory` has the journal, and `recent` the events of the view."""
         began_s = time.monotonic()
-        new = (event for event in recent if event.seq > self._read_to and self._is_relevant(event))
+        unread = (e for e in recent if e.seq > self._read_to or e.at_ms > self._read_to_ms)
+        new = filter(self._is_relevant, unread)
         if self._value is None or (began_s >= self._read_again_s and next(new, None) is not None):
             events = list(read_events(directory))
             self._read_to = events[-1].seq if events else 0
+            self._read_to_ms = max((event.at_ms for event in events), default=0)
             self._value = self._compute(events)
             ended_s = time.monotonic()
             self._read_again_s = ended_s + READING_SHARE * (ended_s - began_s)

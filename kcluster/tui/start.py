@@ -44,7 +44,6 @@ class TuiLauncher:
             registry=registry,
         )
         self._view.notices = notices
-        self._view.add_past_events(watch.before)
 
     def draw_first_picture(self, picture: FirstPicture) -> None:
         """Show the Overview, unless the cluster does not respond soon."""

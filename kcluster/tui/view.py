@@ -6,11 +6,12 @@ frozen, the view collects them without showing them, and catches up afterwards.
 
 from __future__ import annotations
 
+import heapq
+import itertools
 import time
 from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import count
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Protocol
 
 import msgspec
@@ -23,7 +24,6 @@ from kcluster.observe.diagnosis.availability import find_effects, partition_name
 from kcluster.observe.diagnosis.problems import ENDED, Problem, diagnose, way_back
 from kcluster.observe.diagnosis.steps import Step
 from kcluster.observe.diagnosis.texts import describe_warnings
-from kcluster.observe.outages import Outage, OutageTracker
 from kcluster.observe.snapshot import (
     BrokerStatus,
     ClusterSnapshot,
@@ -33,8 +33,10 @@ from kcluster.observe.snapshot import (
     ReplicaStatus,
     ServerState,
 )
+from kcluster.observe.timeline.outages import Outage, OutageTimeline
+from kcluster.observe.timeline.timeline import Timeline
 from kcluster.observe.watch import ClusterUpdate
-from kcluster.observe.write_stalls import StallTracker, WriteStall
+from kcluster.observe.write_stalls import STALL_MS, StallTracker, WriteStall
 from kcluster.tools.chaos.load.status_files import PublishedLoad
 from kcluster.tui.keys import KeyBinding
 from kcluster.tui.overview.broker_lag_history import BrokerLagHistory
@@ -56,6 +58,10 @@ if TYPE_CHECKING:
 
 EVENTS_MAX = 2_000
 """The number of events that the view keeps."""
+EVENTS_BEFORE = 500
+"""The view begins with this many events of the journal, and older ones that are not routine."""
+INTERVALS_MAX = 20
+"""Outages keep their own facts, so the timeline needs only the recent past."""
 DONE_MAX = 200
 """The number of key presses that `View.done` keeps."""
 PAST_STEP_MS = 1_000
@@ -143,7 +149,7 @@ class View:
     past: deque[ClusterSnapshot] = field(default_factory=lambda: deque(maxlen=PAST_MAX))
     """Snapshots of the last seconds, from which pages compute rates. The newest is last."""
     recent_events: deque[ClusterEvent] = field(default_factory=lambda: deque(maxlen=EVENTS_MAX))
-    outages: OutageTracker = field(default_factory=OutageTracker)
+    timeline: Timeline = field(default_factory=lambda: Timeline(INTERVALS_MAX))
     stall: WriteStall | None = None
     """The partitions whose writes a fault has stopped, at the time of `snapshot`."""
     selected: int = 1
@@ -181,7 +187,7 @@ class View:
     _down_ids: Sequence[int] = ()
     _going_down: set[int] = field(default_factory=set)
     """The processes that this TUI takes down, until a snapshot shows that they are down."""
-    _seq: count[int] = field(default_factory=lambda: count(-2, -1))
+    _seq: itertools.count[int] = field(default_factory=lambda: itertools.count(-2, -1))
 
     @property
     def is_external(self) -> bool:
@@ -208,6 +214,10 @@ class View:
         return self.snapshot.external if self.snapshot is not None else None
 
     @property
+    def outages(self) -> OutageTimeline:
+        return self.timeline.outages
+
+    @property
     def needs_user(self) -> bool:
         """Whether a problem has a cause that no step removes."""
         return any(problem.needs_user for problem in self.diagnosis)
@@ -217,8 +227,12 @@ class View:
 
     def stall_of(self, outage: Outage) -> WriteStall | None:
         """Return the stall if it belongs into the line of this outage. A stall may have several
-        causes, so it is shown with the outage that the Overview shows."""
-        return self.stall if outage is self.outages.current else None
+        causes, so it is shown with the outage that the Overview shows, if that can be one."""
+        if self.stall is None or self.snapshot is None or outage is not self.outages.current:
+            return None
+        # The last write is seen somewhat after it has happened.
+        since_ms = self.snapshot.at_ms - self.stall.longest_ms - STALL_MS
+        return self.stall if self.outages.can_explain(outage, since_ms) else None
 
     def available_keys(self, keys: Iterable[KeyBinding]) -> tuple[KeyBinding, ...]:
         """Return the keys that exist for this kind of cluster."""
@@ -313,6 +327,8 @@ class View:
 
     def update(self, update: ClusterUpdate) -> None:
         self.problem = ""
+        if update.journal is not None:
+            self._begin_with_journal(update.journal)
         if self.companion is not None:
             self.companion.advance_lesson(update)
         if update.snapshot.external is None:
@@ -329,17 +345,30 @@ class View:
         its clocks. A lesson may go on with any update."""
         old = self.snapshot
         new = update.snapshot
-        if old is None or update.events or self.problem or self.companion is not None:
+        if old is None or update.events or update.journal is not None:
+            return True
+        if self.problem or self.companion is not None:
             return True
         if old.at_ms // 1000 != new.at_ms // 1000:
             return True
         return msgspec.structs.replace(new, at_ms=old.at_ms, up_ms=old.up_ms) != old
 
-    def add_past_events(self, events: Iterable[ClusterEvent]) -> None:
-        """Add the events that happened before the first update."""
-        for event in events:
-            self.recent_events.append(event)
-            self.outages.apply_event(event)
+    def _begin_with_journal(self, journal: Sequence[ClusterEvent]) -> None:
+        """Replace the past by the journal of a supervisor, whose cluster may have been emptied."""
+        self.is_frozen = False
+        self.timeline = Timeline(INTERVALS_MAX)
+        self.timeline.apply_journal(journal)
+        self._stalls = StallTracker()
+        self.past.clear()
+        first_ms = journal[0].at_ms if journal else 0
+        known = (*self.recent_events, *self._pending)
+        commands = [event for event in known if event.type == COMMAND and event.at_ms >= first_ms]
+        older = (event for event in journal[:-EVENTS_BEFORE] if event.type not in ROUTINE_TYPES)
+        events = itertools.chain(older, journal[-EVENTS_BEFORE:])
+        self.recent_events.clear()
+        self.recent_events.extend(heapq.merge(events, commands, key=lambda event: event.at_ms))
+        self._pending = []
+        self._pending_snapshot = None
 
     def add_command_event(self, text: str, broker: int = NO_BROKER) -> None:
         """Add an event about an action of this TUI. `text` is the equivalent command line, or its
@@ -386,7 +415,8 @@ class View:
         if self.note and snapshot.at_ms - self.note_ms > NOTE_MS:
             self.note = ""
         if snapshot.external is None:
-            self.outages.update(snapshot, events)
+            self.timeline.apply(event for event in events if event.type != COMMAND)
+            self.outages.observe(snapshot)
             self.stall = self._stalls.find_stall()
             self._sample_traffic_and_cpu(snapshot)
         else:

@@ -10,11 +10,10 @@ from typing import TYPE_CHECKING
 from kcluster.basics.command_hints import runnable
 from kcluster.errors import KclusterError, UsageError
 from kcluster.observe.watch import ClusterUpdate, watch
-from kcluster.processes.datadir.journal import events_for_overview
+from kcluster.processes.datadir.journal import read_events
 from kcluster.supervisor_client.control import ControlTimeout
 from kcluster.supervisor_client.directories import cluster_directory
 from kcluster.supervisor_client.find import running_cluster
-from kcluster.wire.bus.events import ClusterEvent
 
 if TYPE_CHECKING:
     from kcluster.client.transport.connect import ConnectionTarget
@@ -22,8 +21,6 @@ if TYPE_CHECKING:
 
 AGAIN_S = 1.0
 """How often a lost connection is tried again."""
-
-EVENTS_BEFORE = 500
 
 
 class WatchFeed(threading.Thread):
@@ -39,8 +36,6 @@ class WatchFeed(threading.Thread):
         follows that cluster at a pace that depends on its size, and `name` is only its title."""
         super().__init__(name="watch", daemon=True)
         self.external = external_target
-        self.before: list[ClusterEvent] = []
-        """The events of the journal. The first update continues after them."""
         self._watch: ExternalWatch | None = None
         if external_target is not None:
             from kcluster.observe.remote import watch as kafka  # noqa: PLC0415 - it imports the client
@@ -48,7 +43,6 @@ class WatchFeed(threading.Thread):
             self._watch = kafka.ExternalWatch(external_target, name)
         else:
             running_cluster(name)
-            self.before = events_for_overview(cluster_directory(name) / "logs", EVENTS_BEFORE)
         self.updates: queue.SimpleQueue[ClusterUpdate | str] = queue.SimpleQueue()
         """Updates, and texts that say why there are none."""
         self.on_found: Callable[[], object] = lambda: None
@@ -83,18 +77,26 @@ class WatchFeed(threading.Thread):
                     self._stops.wait(AGAIN_S)
 
     def _follow_local(self) -> None:
-        after = self.before[-1].seq if self.before else -1
         while not self._stops.is_set():
             try:
-                with watch(self.cluster, interval_ms=self._interval_ms, after=after) as watched:
-                    while not self._stops.is_set():
-                        update = watched.next_update()
-                        if update.events:
-                            after = update.events[-1].seq
-                        self._publish(update)
-            except UsageError as problem:
+                self._follow_supervisor()
+                self._stops.wait(self._interval_ms / 1000)
+            except (UsageError, OSError) as problem:
                 self._publish(error_text(problem))
                 self._stops.wait(AGAIN_S)
+
+    def _follow_supervisor(self) -> None:
+        """Follow the cluster until another supervisor responds. The events of that one may be
+        numbered from 1 again, as after `up --fresh`."""
+        pid = running_cluster(self.cluster).supervisor_pid
+        events = list(read_events(cluster_directory(self.cluster) / "logs"))
+        after = events[-1].seq if events else 0
+        with watch(self.cluster, interval_ms=self._interval_ms, after=after) as watched:
+            update = watched.next_update()._replace(journal=events)
+            del events
+            while update.snapshot.supervisor.pid == pid and not self._stops.is_set():
+                self._publish(update)
+                update = watched.next_update()
 
     def _publish(self, update: ClusterUpdate | str) -> None:
         self.updates.put(update)

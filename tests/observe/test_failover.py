@@ -12,7 +12,7 @@ from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.observe import failover
 from kcluster.observe.failover import FailoverRunner
-from kcluster.observe.failover_timeline import Timeline
+from kcluster.observe.failover_steps import Failover
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus import servers as bus
@@ -71,7 +71,7 @@ def follow(
     images: Images,
     until: str = "recovered",
     timeout_ms: int = 10_000,
-) -> Timeline:
+) -> Failover:
     monkeypatch.setattr(failover, "request_metadata_image", images)
     fake = cast(ControlClient, FakeSupervisor(batches))
     runner = FailoverRunner(fake, fake, cast(BusClient, None))
@@ -82,8 +82,8 @@ def test_the_image_is_read_once_when_no_events_are_missing(
     monkeypatch: pytest.MonkeyPatch, journal: FakeJournal
 ) -> None:
     images = Images(image())
-    timeline = follow(monkeypatch, [[event] for event in journal.events], images)
-    assert (timeline.stage, ms_until(timeline, "recovered"), images.looks) == ("recovered", 1120, 1)
+    failover = follow(monkeypatch, [[event] for event in journal.events], images)
+    assert (failover.stage, ms_until(failover, "recovered"), images.looks) == ("recovered", 1120, 1)
 
 
 def test_the_image_is_read_again_when_events_are_missing(
@@ -103,9 +103,9 @@ def test_the_image_is_read_again_when_events_are_missing(
     now.replay(r.BrokerUnfenced(1, 40))
     images = Images(image(), now)
     batches = [journal.events[:2], journal.events[2:4], journal.events[-1:]]
-    timeline = follow(monkeypatch, batches, images)
-    assert (timeline.stage, images.looks) == ("recovered", 2)
-    assert {step.event for step in timeline.steps() if step.is_late} >= {"registered", "recovered"}
+    failover = follow(monkeypatch, batches, images)
+    assert (failover.stage, images.looks) == ("recovered", 2)
+    assert {step.event for step in failover.steps() if step.is_late} >= {"registered", "recovered"}
 
 
 def test_the_image_is_read_again_at_the_deadline(
@@ -114,22 +114,22 @@ def test_the_image_is_read_again_at_the_deadline(
     now = image()
     now.replay(r.BrokerFenced(1, EPOCHS[1]))
     images = Images(image(), now)
-    timeline = follow(monkeypatch, [journal.events[:2]], images, timeout_ms=0)
-    assert (timeline.stage, images.looks) == ("detected", 2)
+    failover = follow(monkeypatch, [journal.events[:2]], images, timeout_ms=0)
+    assert (failover.stage, images.looks) == ("detected", 2)
 
 
 def test_events_suffice_when_no_image_can_be_read(monkeypatch: pytest.MonkeyPatch) -> None:
     journal = FakeJournal()
     journal.killed(1_000, 1)
     journal.coordinator(1_006, t.BrokerFenced(1, "died"))
-    timeline = follow(monkeypatch, [journal.events], Images(None), until="elected")
-    assert ms_until(timeline, "elected") == 6
+    failover = follow(monkeypatch, [journal.events], Images(None), until="elected")
+    assert ms_until(failover, "elected") == 6
 
 
 def test_a_kill_that_waits_for_nothing_reads_no_events(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     images = Images(None)
-    timeline = follow(monkeypatch, [], images, until="none")
-    assert [step.event for step in timeline.steps()] == ["signalled", "died"]
+    failover = follow(monkeypatch, [], images, until="none")
+    assert [step.event for step in failover.steps()] == ["signalled", "died"]
     assert images.looks == 0

@@ -1,4 +1,4 @@
-"""`OutageTracker` finds what began each outage and what followed, and puts it into a sentence."""
+"""The timeline finds what began each outage and what followed, and puts it into a sentence."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import pytest
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core import traces as t
 from kcluster.observe.outage_texts import WIDTH, describe_outage, outage_effects
-from kcluster.observe.outages import EVENTS_MAX, OUTAGES_MAX, OutageTracker
 from kcluster.observe.snapshot import (
     ClusterSnapshot,
     CoordinatorStatus,
@@ -15,6 +14,8 @@ from kcluster.observe.snapshot import (
     ReplicaStatus,
     SupervisorStatus,
 )
+from kcluster.observe.timeline.outages import EVENTS_MAX, OUTAGES_MAX
+from kcluster.observe.timeline.timeline import Timeline
 from tests.support.observe.fake_journal import NOON_MS, FakeJournal
 
 ALL = [1, 2, 3]
@@ -25,7 +26,8 @@ class Cluster:
 
     def __init__(self, partitions: int = 6, min_isr: int = 1) -> None:
         self.journal = FakeJournal()
-        self.outages = OutageTracker()
+        self.timeline = Timeline()
+        self.outages = self.timeline.outages
         self._partitions = partitions
         self._min_isr = min_isr
 
@@ -60,7 +62,8 @@ class Cluster:
             partitions=partitions,
             at_ms=NOON_MS + int(at),
         )
-        self.outages.update(snapshot, events)
+        self.timeline.apply(events)
+        self.outages.observe(snapshot)
 
     def removes(self, at: float, id: int, cause: str, isr: list[int] | None = None) -> None:
         """The controller fences a broker, which leads each third partition."""
@@ -94,8 +97,7 @@ class Cluster:
 
     @property
     def lines(self) -> list[str]:
-        for event in self.journal.events:
-            self.outages.apply_event(event)
+        self.timeline.apply(self.journal.events)
         self.journal.events.clear()
         return [describe_outage(outage) for outage in self.outages.recent]
 
@@ -135,7 +137,9 @@ def test_an_outage_does_not_wait_for_the_isr_of_a_deleted_topic() -> None:
     cluster.removes(41, 2, "died")
     cluster.journal.coordinator(500, t.TopicDeleted("orders"))
     cluster.journal.coordinator(1_000, t.BrokerRegistered(2, 20, "crash"), t.BrokerUnfenced(2, 20))
-    assert cluster.lines == ["broker 2 killed: back after 1.0 s"]
+    assert cluster.lines == [
+        "broker 2 killed: left the ISR of 6 partitions after 41 ms, back after 1.0 s"
+    ]
 
 
 def test_a_paused_follower_leaves_the_isr_and_is_back_after_it_was_resumed() -> None:

@@ -1,4 +1,4 @@
-"""`explain_partition` turns a journal into the history of a partition, with the cause of each
+"""`explain_partitions` turns a journal into the history of a partition, with the cause of each
 change."""
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ import pytest
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core import traces as t
-from kcluster.observe.partition_history import explain_partition
-from kcluster.observe.process_history import UNKNOWN
+from kcluster.observe.partition_history import explain_partitions
+from kcluster.observe.process_causes import UNKNOWN
 from kcluster.wire.bus.faults import DiskFault
 from kcluster.wire.bus.servers import CopyCause
 from tests.support.observe.fake_journal import NOON_MS, FakeJournal, clock
@@ -676,8 +676,8 @@ def test_missing_heartbeats_without_a_pause_have_no_known_cause() -> None:
 def test_a_partition_that_never_existed_has_no_history(tp: TopicPartition) -> None:
     journal = FakeJournal()
     created(journal)
-    assert explain_partition(journal.events, tp, clock) is None
-    assert explain_partition([], tp, clock) is None
+    assert not explain_partitions(journal.events, [tp], clock)[tp].changes
+    assert not explain_partitions([], [tp], clock)[tp].changes
 
 
 def test_a_topic_that_is_created_again_starts_with_epoch_0() -> None:
@@ -725,7 +725,7 @@ def test_times_across_a_reboot_use_the_wall_clock() -> None:
         )
         for event in after_boot.events
     ]
-    partition_history = explain_partition([*journal.events, *later], ORDERS, clock)
+    partition_history = explain_partitions([*journal.events, *later], [ORDERS], clock)[ORDERS]
     assert partition_history is not None
     assert "broker 2 was fenced 55 min after its process exited" in str(
         partition_history.changes[-1]

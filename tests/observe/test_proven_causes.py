@@ -6,7 +6,7 @@ import pytest
 
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core import traces as t
-from kcluster.observe.process_history import UNKNOWN
+from kcluster.observe.process_causes import UNKNOWN
 from kcluster.wire.bus.events import from_journal_line
 from kcluster.wire.bus.faults import DiskFault
 from tests.support.observe.fake_journal import FakeJournal

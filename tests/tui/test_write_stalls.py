@@ -257,3 +257,31 @@ def test_internal_topics_have_no_stall() -> None:
     cluster.kill(*BROKERS)
     cluster.run(10)
     assert stall_of(cluster) == ""
+
+
+@pytest.mark.parametrize("is_kill_over", [True, False])
+def test_an_earlier_kill_is_not_blamed_when_the_cluster_is_stopped(is_kill_over: bool) -> None:
+    cluster = written_cluster()
+    cluster.kill(3)
+    cluster.fence(3, "died")
+    if is_kill_over:
+        cluster.restart(3)
+    cluster.run(10, ALL)
+    for id in (1, 2):
+        cluster.states[id] = "stopped"
+        cluster.journal.died(cluster.now_ms + 1, id, "exit 0 by command")
+    cluster.run(5)
+    assert cluster.view.stall is not None
+    assert stall_of(cluster) == ""
+
+
+def test_an_outage_that_was_over_before_a_stall_is_not_blamed() -> None:
+    cluster = written_cluster()
+    cluster.kill(3)
+    cluster.fence(3, "died")
+    cluster.restart(3)
+    cluster.run(10, ALL)
+    cluster.min_isr = 3
+    cluster.run(5)
+    assert cluster.view.stall is not None
+    assert stall_of(cluster) == ""

@@ -221,7 +221,7 @@ def kill_broker(
         else:
             result = kill()
         impact = None
-        if impact_watch is not None and result.timelines:
+        if impact_watch is not None and result.failovers:
             own_topics = [report.load.topic] if report is not None and report.has_begun else []
             impact = impact_watch.examine(own_topics=own_topics)
         if report is not None:
@@ -229,12 +229,12 @@ def kill_broker(
         printer.print_report(result, report, impact)
     if result.ahead is not None:
         display(output_format, None, **asdict(result.ahead))
-    elif result.timelines or check:
+    elif result.failovers or check:
         fields = _result_json(plan, result, report, recorded.first_id)
         if has_impact:
             fields["other_topics"] = impact
         display(output_format, None, **fields)
-    victims = [id for timeline in result.timelines for id in timeline.victims]
+    victims = [id for failover in result.failovers for id in failover.victims]
     if any(id != COORDINATOR for id in victims) and not result.error and plan.signal == "KILL":
         _note_kafka_failover_time(plan, unnoticed_ms)
     return _exit_code(result, report)
@@ -275,19 +275,19 @@ def _result_json(
 ) -> dict[str, Any]:
     head = {"signal": plan.signal, "seed": plan.seed}
     if report is None and plan.times == 1:
-        [timeline] = result.timelines
-        return {**head, "reached": timeline.stage, "timeline": failover_steps(timeline, first_id)}
+        [failover] = result.failovers
+        return {**head, "reached": failover.stage, "failover": failover_steps(failover, first_id)}
     return {
         **head,
         "kills": [
             {
-                "ids": [process_id_for_json(id, first_id) for id in timeline.victims],
-                **{f"{step}_ms": time_to_stage_ms(timeline, step) for step in STEPS},
-                "timeline": failover_steps(timeline, first_id),
+                "ids": [process_id_for_json(id, first_id) for id in failover.victims],
+                **{f"{step}_ms": time_to_stage_ms(failover, step) for step in STEPS},
+                "failover": failover_steps(failover, first_id),
             }
-            for timeline in result.timelines
+            for failover in result.failovers
         ],
-        "summary": summarize_stages(result.timelines),
+        "summary": summarize_stages(result.failovers),
         "is_interrupted": result.is_interrupted,
         "check": None if report is None else as_json(report),
     }

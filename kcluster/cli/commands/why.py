@@ -84,7 +84,7 @@ def why(
     kcluster why orders-0 --since 10m
     kcluster why group:billing
     """
-    from kcluster.observe.partition_history import empty_history, explain_partitions
+    from kcluster.observe.partition_history import explain_partitions
     from kcluster.observe.redeliveries import returned_records
     from kcluster.processes.datadir.journal import read_events
     from kcluster.supervisor_client.cluster_file import lock_holder_pid
@@ -98,10 +98,7 @@ def why(
     directory, _ = recorded_cluster(cluster)
     events = list(read_events(directory / "logs"))
     partitions = _partitions_named(partition, events, directory, cluster)
-    explained = explain_partitions(events, partitions, format_local_time)
-    histories = [
-        explained.get(tp) or empty_history(events, tp, format_local_time) for tp in partitions
-    ]
+    histories = list(explain_partitions(events, partitions, format_local_time).values())
     returned: dict[TopicPartition, list[ReturnedRecords]] = {tp: [] for tp in partitions}
     about_them = (event for event in events if (event.topic, event.partition) in returned)
     for records in _unaccepted_records_since(returned_records(about_them), since_ms):
@@ -136,8 +133,9 @@ def why(
 def _print_stalls(events: Sequence[ClusterEvent], since_ms: int) -> None:
     """Print the last stalls of brokers. They delay clients although they change no partition."""
     from kcluster.core.traces import BrokerStalled
+    from kcluster.observe.event_traces import is_kind
 
-    stalls = [e for e in events if e.event == BrokerStalled.__name__ and e.at_ms >= since_ms]
+    stalls = [e for e in events if is_kind(e, BrokerStalled) and e.at_ms >= since_ms]
     for event in stalls[-STALLS_MAX:]:
         output.print_line(
             f"stall until {format_local_time(event.at_ms)}: {event.subject} {event.text}"

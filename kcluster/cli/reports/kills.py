@@ -21,7 +21,7 @@ from kcluster.cluster.operations.kill import (
 )
 from kcluster.cluster.operations.leader_ahead import LeaderAheadResult
 from kcluster.cluster.process_connections import ProcessConnections
-from kcluster.observe.failover_timeline import FailoverStep, Timeline
+from kcluster.observe.failover_steps import Failover, FailoverStep
 from kcluster.supervisor_client.process_commands import process_names
 
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ class KillPrinter:
         else:
             self._notes.begin_change()
 
-    def on_step(self, step: Timeline | LeaderAheadResult) -> None:
+    def on_step(self, step: Failover | LeaderAheadResult) -> None:
         if self._format is Format.JSON:
             return
         if isinstance(step, LeaderAheadResult):
@@ -88,7 +88,7 @@ class KillPrinter:
         if self._format is Format.JSON:
             return
         if report is None:
-            if self._has_summary and result.timelines:
+            if self._has_summary and result.failovers:
                 self._print_count(result)
                 _print_stage_times(result)
             if impact is not None:
@@ -113,14 +113,14 @@ class KillPrinter:
             _print_stage_times(result)
             print_text_report(replace(report, other_topics=None))
         else:
-            if len(result.timelines) > 1:
+            if len(result.failovers) > 1:
                 _print_stage_times(result)
             print_findings(report)
 
     def _print_cluster(self, result: KillResult) -> None:
-        if self._notes is None or not result.timelines:
+        if self._notes is None or not result.failovers:
             return
-        victims = list(dict.fromkeys(id for kill in result.timelines for id in kill.victims))
+        victims = list(dict.fromkeys(id for kill in result.failovers for id in kill.victims))
         lines = list(self._changes)
         if self._has_summary:
             then = "then " if lines else ""
@@ -132,8 +132,8 @@ class KillPrinter:
     def _count_kills(self, result: KillResult) -> str:
         """Return "1 kill", "3 kills", or "2 of 3 kills" if the kills have ended early."""
         planned = self._plan.times
-        of = f" of {planned}" if len(result.timelines) < planned else ""
-        return f"{len(result.timelines)}{of} {'kills' if planned > 1 else 'kill'}"
+        of = f" of {planned}" if len(result.failovers) < planned else ""
+        return f"{len(result.failovers)}{of} {'kills' if planned > 1 else 'kill'}"
 
     def _print_count(self, result: KillResult) -> None:
         seed = "" if self._plan.seed is None else f", --seed {self._plan.seed}"
@@ -141,22 +141,22 @@ class KillPrinter:
 
 
 def _print_stage_times(result: KillResult) -> None:
-    for name, spread in summarize_stages(result.timelines).items():
+    for name, spread in summarize_stages(result.failovers).items():
         times = f"p50 {spread.p50_ms:>8,.1f} ms   worst {spread.worst_ms:>8,.1f} ms"
         output.print_line(f"  {name.replace('_', ' '):<12} {times}")
 
 
-def _format_kill(number: int, plan: KillPlan, timeline: Timeline) -> str:
+def _format_kill(number: int, plan: KillPlan, failover: Failover) -> str:
     width = len(str(plan.times))
-    parts = [f"kill {number:>{width}} of {plan.times}  {process_names(list(timeline.victims))}"]
+    parts = [f"kill {number:>{width}} of {plan.times}  {process_names(list(failover.victims))}"]
     for step in STEPS:
-        ms = time_to_stage_ms(timeline, step)
+        ms = time_to_stage_ms(failover, step)
         if ms is not None:
             parts.append(f"{step.replace('_', ' ')} {ms:,.1f} ms")
-    if timeline.were_all_fenced:
+    if failover.were_all_fenced:
         parts.append("no failover: fenced already")
-    if not has_reached_stage(timeline, plan.until):
-        parts.append(f"last step: {timeline.describe_stage()}")
+    if not has_reached_stage(failover, plan.until):
+        parts.append(f"last step: {failover.describe_stage()}")
     return "  ".join(parts)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
@@ -19,8 +20,8 @@ from kcluster.observe.build_status import build_snapshot, request_metadata_image
 from kcluster.observe.diagnosis.availability import describe_availability
 from kcluster.observe.diagnosis.problems import Kind, diagnose, steps_for_processes, way_back
 from kcluster.observe.diagnosis.texts import describe_possible_loss, describe_problem, format_steps
-from kcluster.observe.outages import OutageTracker
 from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot
+from kcluster.observe.timeline.timeline import Timeline
 from kcluster.processes.datadir.journal import last_events
 from kcluster.supervisor_client.find import running_cluster
 from kcluster.supervisor_client.process_commands import describe_pending_kills, process_names
@@ -87,12 +88,11 @@ class ProcessChangeNotes:
     def _elected_ms(self, before: ClusterSnapshot, ids: Sequence[int]) -> float | None:
         """Return after how long the last partition that these brokers led had a new leader, as the
         TUI shows it. Return None unless the journal has what became of each such partition."""
-        tracker = OutageTracker()
-        for event in last_events(Path(before.directory) / "logs", EVENTS_MAX):
-            if event.at_ms >= self._begun_ms:
-                tracker.apply_event(event)
+        events = last_events(Path(before.directory) / "logs", EVENTS_MAX)
+        timeline = Timeline()
+        timeline.apply(itertools.dropwhile(lambda event: event.at_ms < self._begun_ms, events))
         led = {partition.tp for partition in before.partitions if partition.leader in ids}
-        for outage in tracker.recent:
+        for outage in timeline.outages.recent:
             moved = outage.moved_leaders
             if moved and led <= moved.keys() | outage.without_leader.partitions:
                 return (max(moved.values()) - outage.begun_ns) / 1e6

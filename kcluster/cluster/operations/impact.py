@@ -13,10 +13,13 @@ from kcluster.basics import clock
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.config import Settings
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
+from kcluster.core.traces import TopicDeleted
 from kcluster.errors import UsageError
 from kcluster.observe.build_status import build_snapshot, request_metadata_image
-from kcluster.observe.partition_outages import PartitionOutage, PartitionOutageTracker
+from kcluster.observe.event_traces import is_kind
 from kcluster.observe.snapshot import ClusterSnapshot
+from kcluster.observe.timeline.partitions import PartitionOutage
+from kcluster.observe.timeline.timeline import Timeline
 from kcluster.observe.topic_impact import ReportedOutage, TopicImpact, explain_outage, find_losses
 from kcluster.processes.datadir.journal import events_after, last_events
 from kcluster.wire.bus.events import ClusterEvent
@@ -81,18 +84,21 @@ class ImpactWatch:
 
         all_losses = find_losses(events, after.snapshot, self._begin_ms, setting_of)
         losses = [loss for loss in all_losses if loss.topic not in own_topics]
-        tracker = PartitionOutageTracker(before.snapshot, events, after.snapshot, self._begin_ns)
-        has_all_events = not events or events[-1].seq - self._last_seq == len(events)
+        timeline = Timeline()
+        timeline.begin_with(before.snapshot, self._begin_ns, self._last_seq)
+        timeline.apply(events)
+        partitions = after.snapshot.partitions
         # The metadata of `before` proves nothing about the events since then. But without a running
         # process, no event can be under way either.
-        is_consistent = tracker.agrees_with_last_snapshot or image is before.image
-        if not has_all_events or not is_consistent:
-            return TopicImpact(losses=losses, unknown=MISSING_EVENTS), not has_all_events
+        is_consistent = image is before.image or timeline.partitions.agrees_with(partitions)
+        if timeline.gaps or not is_consistent:
+            return TopicImpact(losses=losses, unknown=MISSING_EVENTS), bool(timeline.gaps)
 
-        others = [o for o in tracker.outages(end_ns) if o.partition.topic not in own_topics]
+        examined = (partition for partition in partitions if partition.topic not in own_topics)
+        others = timeline.partitions.outages(examined, end_ns)
         outages = [outage for outage in others if not outage.is_ordinary_failover]
         failovers_ms = [outage.duration_ms for outage in others if outage.is_ordinary_failover]
-        has_faults = bool(before.snapshot.faults) or any(e.event == "FaultSet" for e in events)
+        has_faults = bool(before.snapshot.faults or timeline.faults.intervals)
         reported = []
         for outage in outages:
             reason, prevention = explain_outage(outage, after.snapshot, setting_of)
@@ -123,7 +129,7 @@ class ImpactWatch:
             duration_ms=round(outage.duration_ms),
             ms_by_state={state: round(ms) for state, ms in outage.ms_by_state.items()},
             failover_ms=round(outage.failover_ms),
-            began_earlier=outage.began_earlier,
+            began_earlier=outage.spans[0].begin_ns == self._begin_ns,
             is_over=outage.is_over,
             reason=reason,
             prevention=prevention,
@@ -138,7 +144,7 @@ def _describe_limits(
         limits.append(
             "only leaders and ISRs were examined, and the injected faults may have done more"
         )
-    if any(event.event == "TopicDeleted" and event.topic not in own_topics for event in events):
+    if any(is_kind(event, TopicDeleted) and event.topic not in own_topics for event in events):
         limits.append("deleted topics were not examined")
     return limits
 

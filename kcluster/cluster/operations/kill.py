@@ -23,7 +23,7 @@ from kcluster.cluster.process_selector import ALIVE, ProcessSelector
 from kcluster.errors import InvalidInput, TimedOut, UsageError, check_choice
 from kcluster.observe.diagnosis.texts import explain_problems
 from kcluster.observe.failover import FailoverRunner
-from kcluster.observe.failover_timeline import STAGES, FailoverStep, Timeline
+from kcluster.observe.failover_steps import STAGES, Failover, FailoverStep
 from kcluster.supervisor_client.cluster_file import ClusterFile
 from kcluster.wire.bus import control as c
 
@@ -64,7 +64,7 @@ class KillPlan(msgspec.Struct, kw_only=True):
     """Whether the controller learns of the kills only from missing heartbeats."""
     restart_after_ms: int | None = None
     until: str = "none"
-    """Stage to wait for after each kill: "none", or a stage of a timeline."""
+    """Stage to wait for after each kill: "none", or a stage of a failover."""
     awaits_silent_failover: bool = False
     """Whether a silent kill is followed to its election although `until` is "none". It is no error
     if that election does not come."""
@@ -125,10 +125,10 @@ class KillResult(msgspec.Struct, kw_only=True):
 
     It includes the earlier kills even when a later kill has failed."""
 
-    timelines: list[Timeline] = []
+    failovers: list[Failover] = []
     """The steps of the failover after each kill."""
     ahead: LeaderAheadResult | None = None
-    """The result of a kill with `pauses_followers`, which has no timeline."""
+    """The result of a kill with `pauses_followers`, whose failover is not followed."""
     error: UsageError | None = None
     """Why the kills ended early: one was refused, or did not reach its stage in time."""
     is_interrupted: bool = False
@@ -155,15 +155,15 @@ def execute_plan(
     connections: ProcessConnections,
     cluster_file: ClusterFile,
     plan: KillPlan,
-    on_step: Callable[[Timeline | LeaderAheadResult], None] = lambda _: None,
+    on_step: Callable[[Failover | LeaderAheadResult], None] = lambda _: None,
     should_stop: Callable[[], bool] = lambda: False,
     before_kill: Callable[[], None] = lambda: None,
 ) -> KillResult:
     """Carry out the kills of the plan.
 
-    `on_step` gets the timeline of each kill, or each step with `pauses_followers`. `should_stop`
+    `on_step` gets the failover of each kill, or each step with `pauses_followers`. `should_stop`
     says whether the caller wants no more kills. `before_kill` is called before each kill that
-    has a timeline."""
+    is followed."""
     result = KillResult()
     timeout_ms = plan.step_timeout_ms(cluster_file)
     unnoticed_ms = plan.detection_delay_ms(cluster_file)
@@ -193,14 +193,14 @@ def execute_plan(
                 return plan.selector.resolve(connections, ALIVE, rng)
 
             kills = _repeat_kills(plan, timeout_ms, runner, choose, should_stop, unnoticed_ms)
-            for timeline in kills:
-                result.timelines.append(timeline)
-                on_step(timeline)
-                if not has_reached_stage(timeline, plan.until) and not should_stop():
+            for failover in kills:
+                result.failovers.append(failover)
+                on_step(failover)
+                if not has_reached_stage(failover, plan.until) and not should_stop():
                     limit = format_duration(timeout_ms)
                     what = f"the step {plan.until!r} was not reached within {limit}"
                     problems, hint = explain_problems(connections.snapshot())
-                    why = f"the last step was {timeline.describe_stage()}; {problems}"
+                    why = f"the last step was {failover.describe_stage()}; {problems}"
                     raise TimedOut(what, why, hint)
     except UsageError as error:
         result.error = error
@@ -212,7 +212,7 @@ def update_error(connections: ProcessConnections, plan: KillPlan, result: KillRe
     """Let the error of `result` describe the cluster as it is now. Call this if time has passed
     since `execute_plan`, because killed processes may have returned."""
     error = result.error
-    if error is None or not result.timelines:
+    if error is None or not result.failovers:
         return
     try:
         snapshot = connections.snapshot()
@@ -223,9 +223,9 @@ def update_error(connections: ProcessConnections, plan: KillPlan, result: KillRe
     else:
         problems, hint = explain_problems(snapshot)
         is_healthy = snapshot.is_healthy
-    last = result.timelines[-1]
+    last = result.failovers[-1]
     if has_reached_stage(last, plan.until):
-        what = f"kill {len(result.timelines) + 1} of {plan.times} has failed"
+        what = f"kill {len(result.failovers) + 1} of {plan.times} has failed"
         then = f'the reason at that time was "{error.what}"'
         remedy = "the same command with --wait recovered" if plan.until != "recovered" else hint
     else:
@@ -243,8 +243,8 @@ def _repeat_kills(
     choose_victims: Callable[[], list[int]],
     should_stop: Callable[[], bool] = lambda: False,
     unnoticed_ms: int = 0,
-) -> Iterator[Timeline]:
-    """Kill as often as the plan says, and yield the timeline of each kill when its stage is
+) -> Iterator[Failover]:
+    """Kill as often as the plan says, and yield the failover of each kill when its stage is
     reached. A kill that does not reach the stage within the timeout is the last kill.
 
     `unnoticed_ms` is the result of `KillPlan.detection_delay_ms`."""
@@ -265,42 +265,42 @@ def _repeat_kills(
             plan.loses_power,
             is_silent=plan.is_silent,
         )
-        timeline = runner.kill_and_follow(command, stage, stage_ms)
-        yield timeline
-        if not has_reached_stage(timeline, plan.until) or number + 1 == plan.times:
+        failover = runner.kill_and_follow(command, stage, stage_ms)
+        yield failover
+        if not has_reached_stage(failover, plan.until) or number + 1 == plan.times:
             return
         runner.discard_events_until(started_s + plan.interval_ms / 1000)
 
 
-def has_reached_stage(timeline: Timeline, stage: str) -> bool:
-    return stage == "none" or timeline.is_reached(stage)
+def has_reached_stage(failover: Failover, stage: str) -> bool:
+    return stage == "none" or failover.is_reached(stage)
 
 
-def failover_steps(timeline: Timeline, first_id: int) -> list[FailoverStep]:
+def failover_steps(failover: Failover, first_id: int) -> list[FailoverStep]:
     """Return the steps of a failover, with the process ids that are shown to users.
 
     `first_id` is the id of the cluster's first broker."""
-    return [replace(step, id=process_id_for_json(step.id, first_id)) for step in timeline.steps()]
+    return [replace(step, id=process_id_for_json(step.id, first_id)) for step in failover.steps()]
 
 
-def time_to_stage_ms(timeline: Timeline, step: str) -> float | None:
+def time_to_stage_ms(failover: Failover, step: str) -> float | None:
     """Return the time in ms from the kill until all killed brokers had reached the stage; for
     "first_write", until the first write. None if that did not happen."""
-    times = [reached.ms for reached in timeline.steps() if reached.event == step]
+    times = [reached.ms for reached in failover.steps() if reached.event == step]
     if step == "first_write":
         return min(times, default=None)
-    return max(times) if len(times) == len(timeline.victims) else None
+    return max(times) if len(times) == len(failover.victims) else None
 
 
-def summarize_stages(timelines: Sequence[Timeline]) -> dict[str, FailoverStageStats]:
+def summarize_stages(failovers: Sequence[Failover]) -> dict[str, FailoverStageStats]:
     """Return the median and the worst time of each stage that at least one kill has reached. A
     kill of fenced brokers causes no failover, so only its recovery counts."""
     by_step = {}
     for step in STEPS:
         measured = [
-            time_to_stage_ms(timeline, step)
-            for timeline in timelines
-            if step == "recovered" or not timeline.were_all_fenced
+            time_to_stage_ms(failover, step)
+            for failover in failovers
+            if step == "recovered" or not failover.were_all_fenced
         ]
         if times := [ms for ms in measured if ms is not None]:
             by_step[step] = FailoverStageStats(

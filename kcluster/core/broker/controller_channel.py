@@ -159,6 +159,8 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
         if self._state.awaits_confirmation:
             session_ms = self._state.settings.int("broker.session.timeout.ms")
             wait_ms = max(wait_ms, min(2 * self._confirmation_wait_ms, session_ms))
+        else:
+            turn.trace(traces.BrokerUnconfirmed(self._state.broker_id))
         self._confirmation_wait_ms = wait_ms
         self._state.awaits_confirmation = True
         self._asked_nonce = self._nonce + 1
@@ -182,8 +184,10 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
             return
         if self.wants_shutdown and reply.may_shut_down:
             self.may_shut_down = True
-        if reply.nonce >= self._asked_nonce and not reply.is_fenced:
+        is_confirmation = reply.nonce >= self._asked_nonce and not reply.is_fenced
+        if is_confirmation and self._state.awaits_confirmation:
             self._state.awaits_confirmation = False
+            turn.trace(traces.BrokerConfirmed(self._state.broker_id))
 
     # --- ISR changes ----------------------------------------------------------------------
 

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from kcluster.basics.wording import duration_text, join_truncated, join_with_and
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
+from kcluster.observe.write_obstacles import ImpairedBrokers, Obstacle, find_obstacle
 
 NAMED_MAX: Final = 3
 """How many partitions a line names."""
@@ -26,36 +27,60 @@ class Effect(NamedTuple):
     why: str
 
 
-class _ImpairedBrokers(NamedTuple):
-    """The ids of the brokers that do not work in full, by the reason."""
+REFUSED: Final = "writes and reads are refused"
+NO_RESPONSE: Final = "writes and reads get no response"
+WAIT: Final = "writes with acks=all wait"
 
-    down: set[int]
-    cut_off: set[int]
-    """They run, but do not reach the coordinator."""
-    dropping: set[int]
-    """Their responses do not reach clients."""
-    silent: set[int]
-    """They respond to nobody."""
-    unconfirmed: set[int]
-    """They hold back requests until the coordinator has confirmed their registration (INV-19)."""
+EFFECTS: Final = {
+    Obstacle.NO_LEADER: Effect(REFUSED, "because there is no leader"),
+    Obstacle.LEADER_DOWN: Effect(NO_RESPONSE, "whose leader does not run"),
+    Obstacle.LEADER_DROPS_CLIENTS: Effect(NO_RESPONSE, "whose leader is cut off from clients"),
+    Obstacle.LEADER_SILENT: Effect(NO_RESPONSE, "whose leader does not respond"),
+    Obstacle.LEADER_UNCONFIRMED: Effect(NO_RESPONSE, "whose leader waits for the coordinator"),
+    Obstacle.LEADER_LOG_FAILED: Effect(REFUSED, "because the log of the leader has failed"),
+    Obstacle.FOLLOWER_DOWN: Effect(WAIT, "whose ISR has a broker that is down"),
+    Obstacle.FOLLOWER_SILENT: Effect(WAIT, "whose ISR has a broker that does not respond"),
+    Obstacle.FOLLOWER_LOG_FAILED: Effect(WAIT, "whose ISR has a log that has failed"),
+    Obstacle.STALLED: Effect(WAIT, "whose high watermark is stalled"),
+}
 
 
 def find_effects(snapshot: ClusterSnapshot) -> dict[Effect, list[PartitionStatus]]:
     """Return the partitions of a cluster on this machine whose requests fail or wait."""
     down = _down_ids(snapshot)
     links = {fault.number for fault in snapshot.faults if fault.kind == "link"}
-    brokers = _ImpairedBrokers(
+    cut_off = {b.id for b in snapshot.brokers if links.intersection(b.disabling_faults)} - down
+    brokers = ImpairedBrokers(
         down=down,
-        cut_off={b.id for b in snapshot.brokers if links.intersection(b.disabling_faults)} - down,
         dropping={broker.id for broker in snapshot.brokers if broker.drops_clients},
         silent={broker.id for broker in snapshot.brokers if broker.is_silent},
         unconfirmed={broker.id for broker in snapshot.brokers if broker.awaits_confirmation},
     )
     by_effect: dict[Effect, list[PartitionStatus]] = {}
     for partition in snapshot.partitions:
-        if effect := _find_effect(partition, brokers):
-            by_effect.setdefault(effect, []).append(partition)
+        failed = {replica.broker for replica in partition.replicas if replica.role == "offline"}
+        obstacle = find_obstacle(
+            leader=partition.leader,
+            isr=partition.isr,
+            min_isr=partition.min_isr,
+            brokers=brokers,
+            failed_logs=failed,
+            is_stalled=bool(partition.stalled_by),
+        )
+        if obstacle is not None:
+            by_effect.setdefault(_describe(obstacle, partition, cut_off), []).append(partition)
     return by_effect
+
+
+def _describe(obstacle: Obstacle, partition: PartitionStatus, cut_off: set[int]) -> Effect:
+    """`cut_off` are the brokers that run, but do not reach the coordinator."""
+    if obstacle is Obstacle.BELOW_MIN_ISR:
+        why = f"because the ISR is smaller than min.insync.replicas={partition.min_isr}"
+        return Effect("writes with acks=all are refused", why)
+    if partition.is_offline and any(replica.broker in cut_off for replica in partition.replicas):
+        why = "because there is no leader, but a broker that is cut off may still act as one"
+        return Effect("writes and reads may be refused", why)
+    return EFFECTS[obstacle]
 
 
 def _down_ids(snapshot: ClusterSnapshot) -> set[int]:
@@ -87,37 +112,3 @@ def describe_availability(snapshot: ClusterSnapshot, most: int = NAMED_MAX) -> I
         yield f"requests may also fail because of fault {numbers}"
     elif snapshot.partitions and not by_effect:
         yield "each partition has a leader and enough in-sync replicas for writes with acks=all"
-
-
-def _find_effect(partition: PartitionStatus, brokers: _ImpairedBrokers) -> Effect | None:
-    """Return what happens to the requests for a partition and why, or None if they succeed."""
-    failed = {replica.broker for replica in partition.replicas if replica.role == "offline"}
-    if partition.is_offline and any(
-        replica.broker in brokers.cut_off for replica in partition.replicas
-    ):
-        why = "because there is no leader, but a broker that is cut off may still act as one"
-        return Effect("writes and reads may be refused", why)
-    if partition.is_offline:
-        return Effect("writes and reads are refused", "because there is no leader")
-    if partition.leader in brokers.down:
-        return Effect("writes and reads get no response", "whose leader does not run")
-    if partition.leader in brokers.dropping:
-        return Effect("writes and reads get no response", "whose leader is cut off from clients")
-    if partition.leader in brokers.silent:
-        return Effect("writes and reads get no response", "whose leader does not respond")
-    if partition.leader in brokers.unconfirmed:
-        return Effect("writes and reads get no response", "whose leader waits for the coordinator")
-    if partition.leader in failed:
-        return Effect("writes and reads are refused", "because the log of the leader has failed")
-    if partition.is_below_min_isr:
-        why = f"because the ISR is smaller than min.insync.replicas={partition.min_isr}"
-        return Effect("writes with acks=all are refused", why)
-    if brokers.down.intersection(partition.isr):
-        return Effect("writes with acks=all wait", "whose ISR has a broker that is down")
-    if brokers.silent.intersection(partition.isr):
-        return Effect("writes with acks=all wait", "whose ISR has a broker that does not respond")
-    if failed.intersection(partition.isr):
-        return Effect("writes with acks=all wait", "whose ISR has a log that has failed")
-    if partition.stalled_by:
-        return Effect("writes with acks=all wait", "whose high watermark is stalled")
-    return None

@@ -25,7 +25,6 @@ import msgspec
 
 from kcluster.wire.bus.events import (
     LASTING_TYPES,
-    ROUTINE_TYPES,
     ClusterEvent,
     from_journal_line,
     to_journal_line,
@@ -119,15 +118,6 @@ def read_events(directory: Path) -> Iterator[ClusterEvent]:
         yield from itertools.takewhile(lambda event: event.seq < first.seq, lasting)
         yield first
         yield from recent
-
-
-def events_for_overview(directory: Path, recent_count: int) -> list[ClusterEvent]:
-    """Return the last `recent_count` events, and before them all older ones but those of
-    ROUTINE_TYPES. So a failover is among them, however much has been written since."""
-    recent = last_events(directory, recent_count)
-    first_seq = recent[0].seq if recent else 0
-    older = itertools.takewhile(lambda event: event.seq < first_seq, read_events(directory))
-    return [*(event for event in older if event.type not in ROUTINE_TYPES), *recent]
 
 
 def groups_in_journal(directory: Path) -> set[str]:

@@ -127,6 +127,10 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
             target=active_fault.target,
             effect=active_fault.effect,
             is_slow_disk=isinstance(fault, DiskFault) and fault.delay_ms > 0,
+            processes=fault.left if isinstance(fault, LinkFault) else fault.process_ids,
+            peers=fault.right if isinstance(fault, LinkFault) else [],
+            is_one_way=isinstance(fault, LinkFault) and fault.is_one_way,
+            fails_writes=isinstance(fault, DiskFault) and fault.fails_writes,
         )
         self.record_event(trace, active_fault.text + until)
         timer = None

@@ -560,7 +560,7 @@ class Supervisor:
     def _store_events(self, events: Sequence[ClusterEvent]) -> None:
         self.journal.append(events)
         for event in events:
-            if event.event == "LogOffline":
+            if e.is_kind(event, traces.LogOffline):
                 process = self.processes.get(event.process)
                 if process is not None and process.incarnation == event.incarnation:
                     process.has_stopped_logs = True

@@ -110,7 +110,7 @@ class KillCheck:
             lambda: self._has_records(sends) or self._is_interrupted(), FIRST_RECORDS_S, POLL_S
         )
         result = kill()
-        self._victims = {id for timeline in result.timelines for id in timeline.victims}
+        self._victims = {id for failover in result.failovers for id in failover.victims}
         try:
             reason = self._write_through_outage(result)
         except UsageError as error:
@@ -142,12 +142,12 @@ class KillCheck:
         """Wait until the outage is over, as far as it will ever be. Return why the load has not
         tested it to its end, or ""."""
         self._read_outlook()
-        if not result.timelines:
+        if not result.failovers:
             return "no process was killed"
         # The topic may be older than a killed broker, so that the kills cannot affect the load.
         if self._victims.isdisjoint({COORDINATOR, *self._topic_brokers}):
             return self._explain_missing_replicas()
-        exits_ns = [victim.died for victim in result.timelines[-1].victims.values()]
+        exits_ns = [victim.died_ns for victim in result.failovers[-1].victims.values()]
         if not all(exits_ns):
             return f"a process did not exit within {format_duration(self._step_timeout_ms)}"
         restart_s = max(exits_ns) / 1e9 + (self._plan.restart_after_ms or 0) / 1000

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from kcluster.basics.partitions import NO_LEADER
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.observe.diagnosis.availability import partition_names
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
+from kcluster.observe.write_obstacles import ImpairedBrokers, find_obstacle
 from kcluster.supervisor_client.process_commands import process_names
 from kcluster.wire.bus import control as c
 
@@ -51,7 +53,8 @@ def foresee_recovery(
         working &= running  # A broker that starts has to register with the coordinator.
 
     partitions = [partition for partition in snapshot.partitions if partition.topic == topic]
-    writable = [partition for partition in partitions if _will_take_writes(partition, working)]
+    unconfirmed = {broker.id for broker in snapshot.brokers if broker.awaits_confirmation}
+    writable = [p for p in partitions if _will_take_writes(p, working, unconfirmed)]
     writable_numbers = {partition.partition for partition in writable}
     behind = [partition for partition in writable if _awaits_replica(partition, working)]
     awaited = ""
@@ -68,12 +71,16 @@ def foresee_recovery(
     )
 
 
-def _will_take_writes(partition: PartitionStatus, working: set[int]) -> bool:
+def _will_take_writes(partition: PartitionStatus, working: set[int], unconfirmed: set[int]) -> bool:
     if COORDINATOR in working:
-        return len(_working_replicas(partition, working)) >= partition.min_isr
-    # Without the coordinator, no leader is elected and no ISR changes.
-    is_isr_whole = working.issuperset(partition.isr) and not partition.is_below_min_isr
-    return partition.leader in working and is_isr_whole
+        isr = _working_replicas(partition, working)
+        brokers = ImpairedBrokers(down=set(), unconfirmed=set())
+        return find_obstacle(min(isr, default=NO_LEADER), isr, partition.min_isr, brokers) is None
+    # Without the coordinator, no leader is elected or confirmed, and no ISR changes.
+    brokers = ImpairedBrokers(
+        down={partition.leader, *partition.isr} - working, unconfirmed=unconfirmed
+    )
+    return find_obstacle(partition.leader, partition.isr, partition.min_isr, brokers) is None
 
 
 def _awaits_replica(partition: PartitionStatus, working: set[int]) -> bool:

@@ -54,8 +54,10 @@ class CourseSession:
             completed_step = self.course.on_event(event, time.monotonic_ns()) or completed_step
         if completed_step is not None:
             return completed_step
-        snapshot, events = self._watch.next_update()
-        if completed_step := self.course.update(snapshot, events, time.monotonic_ns()):
+        update = self._watch.next_update()
+        if completed_step := self.course.update(
+            update.snapshot, update.events, time.monotonic_ns()
+        ):
             return completed_step
         if self.course.needs_groups and time.monotonic() - self._groups_s > GROUPS_S:
             self._groups_s = time.monotonic()

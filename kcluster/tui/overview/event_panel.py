@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kcluster.basics.process_ids import COORDINATOR
+from kcluster.core import traces as t
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
+from kcluster.observe import event_traces as e
 from kcluster.tui.view import COMMAND, View
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import (
@@ -30,8 +32,8 @@ FOLDED = frozenset(
     {"isr", "election", "reassign", "role", "log", "segment", "retention", "compaction"}
 )
 
-FOLDED_EVENTS = frozenset({"GroupsLoaded", "RecordsReturned", "DeadLettersWritten"})
-"""The names of further events that are merged into one line when they are close in time, although
+FOLDED_EVENTS = (t.GroupsLoaded, t.RecordsReturned, t.DeadLettersWritten)
+"""Further events that are merged into one line when they are close in time, although
 their type is not in FOLDED."""
 
 
@@ -49,7 +51,14 @@ STYLES = {
     "reassign": "label", "group": "label", "topic": "label", "warning": "bad", COMMAND: "focus",
 }  # fmt: skip
 
-RECOVERY_EVENTS = frozenset({"Ready", "BrokerUnfenced", "IsrExpanded", "FaultHealed", "FaultEnded"})
+RECOVERY_EVENTS = (
+    e.Ready,
+    t.BrokerUnfenced,
+    t.BrokerConfirmed,
+    t.IsrExpanded,
+    e.FaultHealed,
+    e.FaultEnded,
+)
 """Events that end a problem. They do not have the warning colour of their type."""
 
 
@@ -71,7 +80,7 @@ def collapse_events(
                 first_event = event
             lines[place] = (first_event, more + 1)
         elif len(lines) < line_count:
-            if event.type in FOLDED or kind in FOLDED_EVENTS:
+            if event.type in FOLDED or e.is_kind(event, *FOLDED_EVENTS):
                 places[kind] = len(lines)
             lines.append((event, 0))
         elif min(line[0].at_ms for line in lines) - event.at_ms >= FOLD_MS:
@@ -108,7 +117,7 @@ def event_panel(view: View, width: int, height: int, *, is_active: bool) -> list
 
 def event_line(view: View, event: ClusterEvent, width: int, more: int = 0) -> Line:
     is_wide = width >= 90
-    style = "good" if event.event in RECOVERY_EVENTS else STYLES.get(event.type, "")
+    style = "good" if e.is_kind(event, *RECOVERY_EVENTS) else STYLES.get(event.type, "")
     row = Row().add(f" {figures.clock(event.at_ms, with_ms=True)} ", "dim")
     row.add(f"{event.type.upper():<{TYPE}} ", style)
     is_about_tui = event.type == COMMAND and event.broker == NO_BROKER

@@ -8,9 +8,9 @@ from collections.abc import Hashable, Sequence
 from kcluster.basics.wording import short_duration
 from kcluster.observe.diagnosis.problems import steps_for_processes
 from kcluster.observe.diagnosis.steps import Action, Step
-from kcluster.observe.event_traces import FaultSet, convert_event
+from kcluster.observe.event_traces import FaultSet
 from kcluster.observe.outage_texts import describe_outage, describe_trigger, outage_effects
-from kcluster.observe.outages import Outage
+from kcluster.observe.timeline.outages import Outage
 from kcluster.tui.keys import FILTER, KeyBinding
 from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import PageHost
@@ -100,8 +100,8 @@ class Faults(ListPage[ActiveFault | Outage]):
     def _steps_to_end(self, outage: Outage) -> list[Step]:
         snapshot = self.view.snapshot
         assert snapshot is not None
-        if outage.kind == "fault":
-            number = convert_event(outage.begun, FaultSet).fault
+        if isinstance(outage.trigger, FaultSet):
+            number = outage.trigger.fault
             if any(fault.number == number for fault in snapshot.faults):
                 return [Step(Action.HEAL, (number,))]
         return steps_for_processes(snapshot, outage.away)

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import short_duration
-from kcluster.observe.outages import Outage
 from kcluster.observe.snapshot import PartitionStatus
+from kcluster.observe.timeline.outages import Outage
 from kcluster.tui import keys
 from kcluster.tui.keys import KeyBinding
 from kcluster.tui.overview import broker_cards, broker_table, partition_matrix, status_lines

@@ -9,7 +9,7 @@ from typing import Final
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.observe.local_time import format_local_time
-from kcluster.observe.partition_history import PartitionHistory, explain_partition
+from kcluster.observe.partition_history import PartitionHistory, explain_partitions
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
 from kcluster.tui.page_sources import CachedJournalSummary
 from kcluster.tui.partitions.log_history import NOTHING, LogHistory, log_history
@@ -39,7 +39,7 @@ class PartitionFiles:
         self._tp = tp
         self._journal = CachedJournalSummary(
             lambda events: (
-                explain_partition(events, tp, format_local_time),
+                explain_partitions(events, [tp], format_local_time)[tp],
                 log_history(events, *tp),
             ),
             self._affects_history,

@@ -21,9 +21,6 @@ from kcluster.wire.bus.servers import CopyCause
 NO_BROKER = -1
 """The value of `broker` for an event that is not about one process."""
 
-FAULT_EVENTS = frozenset({"FaultSet", "FaultHealed", "FaultEnded"})
-"""Events about the beginning and the end of a fault."""
-
 REGISTRY_EVENTS = frozenset({"RegistryStarted", "RegistryReady", "RegistryDied"})
 """Events about the process of the schema registry."""
 
@@ -95,7 +92,7 @@ class ClusterEvent(msgspec.Struct, frozen=True, omit_defaults=True):
         """The partition, topic or process that the event is about, for users."""
         if self.topic:
             return self.topic if self.partition < 0 else f"{self.topic}-{self.partition}"
-        if self.event in FAULT_EVENTS:
+        if "fault" in self.fields:
             return f"fault {self.fields.get('fault')}"
         if self.event in REGISTRY_EVENTS:
             return "registry"

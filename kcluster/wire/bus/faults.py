@@ -239,9 +239,13 @@ class DiskFault(BrokerFaultMixin, msgspec.Struct, frozen=True, tag="disk", tag_f
         is_partition = not self.is_topic and self.topic == directory
         return is_partition or self.topic in ("", topic_of_directory(directory))
 
+    @property
+    def fails_writes(self) -> bool:
+        return bool(self.is_full or self.errno)
+
     def disables(self, id: int) -> bool:
         """Whether the fault makes writes of this process fail."""
-        return self.is_applied_by(id) and bool(self.is_full or self.errno)
+        return self.is_applied_by(id) and self.fails_writes
 
     def with_bus_addresses(self, broker_ids: Container[int]) -> Self:
         ids = [bus_address_of_id(id, broker_ids) for id in self.brokers]
@@ -353,7 +357,7 @@ def parse_link(text: str) -> LinkFault:
     match = _LINK.fullmatch(plain)
     if match is None:
         raise _link_error(text, "it needs two sides, such as 1-2 or 1,2/3")
-    left, right = (_parse_process_ids(side, text) for side in (match[1], match[3]))
+    left, right = (parse_process_ids(side, text) for side in (match[1], match[3]))
     if not left and not right:
         raise _link_error(text, "only one side can be `all`")
     if on_both_sides := sorted(set(left) & set(right)):
@@ -361,12 +365,8 @@ def parse_link(text: str) -> LinkFault:
     return LinkFault(left, right, is_one_way=match[2] in ("->", ">"))
 
 
-def parse_disk_target(text: str) -> DiskFault:
-    """Parse the `target` of a `DiskFault`. The caller then sets the fault's effect."""
-    return DiskFault(_parse_process_ids(text, text))
-
-
-def _parse_process_ids(side: str, text: str) -> list[int]:
+def parse_process_ids(side: str, text: str) -> list[int]:
+    """Parse a list such as `1,coordinator` or `all`. An error names the whole `text`."""
     if side == ALL:
         return []
     ids = []

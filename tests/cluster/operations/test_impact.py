@@ -267,3 +267,19 @@ def test_a_thousand_different_outages_make_a_short_report(run) -> None:
         "the lines for 850 partitions are left out; JSON has all",
         RETRIES,
     ]
+
+
+@pytest.mark.parametrize("is_coordinator_down", [True, False])
+def test_a_resumed_leader_serves_only_when_it_is_confirmed(run, is_coordinator_down) -> None:
+    run.create("orders", [1])
+    run.begin()
+    if is_coordinator_down:
+        run.journal.killed(500, COORDINATOR)
+        run.journal.paused(1_000, 1)
+        run.journal.resumed(6_000, 1)
+    run.journal.by(6_002, 1, t.BrokerUnconfirmed(1))
+    if is_coordinator_down:
+        assert run.end()[0].startswith("orders-0 had no leader for 9.0 s (not over yet)")
+    else:
+        run.journal.by(6_005, 1, t.BrokerConfirmed(1))
+        assert run.end() == [NOTHING]

@@ -8,7 +8,7 @@ from kcluster.cluster.operations import kill as kills
 from kcluster.cluster.operations.kill import KillPlan
 from kcluster.core import traces as t
 from kcluster.observe.failover import FailoverRunner
-from kcluster.observe.failover_timeline import Timeline
+from kcluster.observe.failover_steps import Failover
 from kcluster.wire.bus import control as c
 from tests.support.observe.failovers import begun, image
 from tests.support.observe.fake_journal import FakeJournal
@@ -23,16 +23,16 @@ class FakeFailover:
         self._after_ms = iter(fenced_after_ms)
         self._stuck = stuck
 
-    def kill_and_follow(self, command: c.Kill, until: str, timeout_ms: int) -> Timeline:
+    def kill_and_follow(self, command: c.Kill, until: str, timeout_ms: int) -> Failover:
         self.commands.append(command)
         journal = FakeJournal()
-        timeline = begun(command.ids, image(leaders=(3,)), journal)
+        failover = begun(command.ids, image(leaders=(3,)), journal)
         if command.ids != [self._stuck]:
             journal.coordinator(
                 1_000 + next(self._after_ms), t.BrokerFenced(command.ids[0], "died")
             )
-        timeline.add_events(journal.events)
-        return timeline
+        failover.add_events(journal.events)
+        return failover
 
     def discard_events_until(self, until_s: float) -> None:
         self.idled += 1
@@ -40,17 +40,17 @@ class FakeFailover:
 
 def run(
     fake: FakeFailover, plan: KillPlan, ids: list[int], stops_after: int = 99
-) -> list[Timeline]:
+) -> list[Failover]:
     victims = iter(ids)
-    done: list[Timeline] = []
-    for timeline in kills._repeat_kills(
+    done: list[Failover] = []
+    for failover in kills._repeat_kills(
         plan,
         1000,
         cast(FailoverRunner, fake),
         lambda: [next(victims)],
         lambda: len(done) >= stops_after,
     ):
-        done.append(timeline)
+        done.append(failover)
     return done
 
 
@@ -71,7 +71,7 @@ def test_each_kill_reaches_its_stage_before_the_next() -> None:
 
 def test_a_kill_that_does_not_reach_its_stage_is_the_last() -> None:
     done = run(FakeFailover([5], stuck=2), KillPlan(times=3, until="detected"), [1, 2, 1])
-    assert [kills.has_reached_stage(timeline, "detected") for timeline in done] == [True, False]
+    assert [kills.has_reached_stage(failover, "detected") for failover in done] == [True, False]
     assert kills.summarize_stages(done)["detected"].kills == 1
 
 

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from kcluster.observe.outage_texts import describe_outage
-from kcluster.observe.outages import OutageTracker
+from kcluster.observe.timeline.timeline import Timeline
 from kcluster.processes.datadir.journal import read_events
 from tests.support import commands
 from tests.support.commands import COMMAND_S, kcluster
@@ -66,10 +66,9 @@ def test_the_timeline_of_a_kill_is_whole_and_in_order_and_why_names_its_cause(
     assert by_name["elected"]["first_ms"] <= by_name["first_write"]["ms"]
     assert by_name["in_sync"]["partitions"] >= 1
     assert not any(step["is_late"] for step in steps)
-    outages = OutageTracker()
-    for event in read_events(cluster.directory / "logs"):
-        outages.apply_event(event)
-    outage = outages.recent[-1]
+    timeline = Timeline()
+    timeline.apply(read_events(cluster.directory / "logs"))
+    outage = timeline.outages.recent[-1]
     assert outage.is_over
     assert len(outage.moved_leaders) == by_name["elected"]["partitions"]
     elected_ms = (max(outage.moved_leaders.values()) - outage.begun_ns) / 1e6

@@ -12,7 +12,7 @@ import pytest
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.cli.reports.verdict import exit_code
 from kcluster.errors import UsageError
-from kcluster.observe.process_history import UNKNOWN
+from kcluster.observe.process_causes import UNKNOWN
 from kcluster.supervisor_client.cleanup import clean_up_logs
 from kcluster.tools.chaos.load.load import CheckedLoad
 from kcluster.tools.chaos.load.send_outcomes import OK

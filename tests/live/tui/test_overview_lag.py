@@ -13,7 +13,7 @@ from kcluster.basics.process_ids import COORDINATOR
 from kcluster.client.admin import connect_admin
 from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.errors import KclusterError
-from kcluster.observe.outages import OutageTracker
+from kcluster.observe.timeline.timeline import Timeline
 from kcluster.processes.datadir.journal import read_events
 from kcluster.tui.start import TuiLauncher
 from kcluster.tui.watch_feed import WatchFeed
@@ -76,10 +76,9 @@ def test_a_partition_has_no_leader_for_as_long_as_a_client_cannot_read_it(own_cl
         served_again_ns = time.monotonic_ns()
 
     def downtime_ns() -> int:
-        tracker = OutageTracker()
-        for event in read_events(cluster.directory / "logs"):
-            tracker.apply_event(event)
-        return tracker.recent[-1].without_leader.longest_ns
+        timeline = Timeline()
+        timeline.apply(read_events(cluster.directory / "logs"))
+        return timeline.outages.recent[-1].without_leader.longest_ns
 
     wait_until(downtime_ns, "the journal has the election")
     assert refused_ns - killed_ns < downtime_ns() < served_again_ns - served_ns

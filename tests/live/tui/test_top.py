@@ -25,7 +25,8 @@ from kcluster.supervisor_client.directories import cluster_directory
 from kcluster.tui.app import Top
 from kcluster.tui.pages.groups import Groups
 from kcluster.tui.start import TuiLauncher
-from kcluster.tui.watch_feed import EVENTS_BEFORE, WatchFeed
+from kcluster.tui.view import EVENTS_BEFORE
+from kcluster.tui.watch_feed import WatchFeed
 from tests.support.commands import kcluster, program
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok

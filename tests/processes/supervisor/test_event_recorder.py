@@ -214,9 +214,9 @@ FAULT = '"fault":1,"kind":"link","target":"1-2","effect":"drops"'
         (e.Signalled("SIGKILL"), "chaos", '{"signal":"SIGKILL"}'),
         (e.Paused(for_ms=0), "chaos", '{"for_ms":0}'),
         (
-            e.FaultSet(1, "link", "1-2", "drops", is_slow_disk=False),
+            e.FaultSet(1, "link", "1-2", "drops", is_slow_disk=False, processes=[1], peers=[2]),
             "chaos",
-            f'{{{FAULT},"is_slow_disk":false}}',
+            f'{{{FAULT},"is_slow_disk":false,"processes":[1],"peers":[2]}}',
         ),
         (e.FaultHealed(1, "link", "1-2", "drops"), "chaos", f"{{{FAULT}}}"),
     ],

@@ -14,7 +14,6 @@ from kcluster.errors import UsageError
 from kcluster.processes.datadir.journal import read_events
 from kcluster.processes.supervisor import faults
 from kcluster.wire.bus import control as c
-from kcluster.wire.bus.events import FAULT_EVENTS
 from kcluster.wire.bus.faults import DiskFault, LinkFault
 from tests.support.processes.toy_clusters import ToyCluster, misbehave
 from tests.support.waiting import wait_until
@@ -62,7 +61,7 @@ def test_a_fault_ends_when_its_time_is_over_or_with_the_cluster(toys: Toys, home
         wait_until(lambda: len(control.describe().faults) == 1, "the first one has ended")
         assert control.describe().faults[0].number == 2
         control.run_command(c.Down())
-    events = [event for event in read_events(home / "toys" / "logs") if event.event in FAULT_EVENTS]
+    events = [event for event in read_events(home / "toys" / "logs") if "fault" in event.fields]
     assert sorted((event.fields["fault"], event.event) for event in events) == [
         (1, "FaultHealed"),
         (1, "FaultSet"),

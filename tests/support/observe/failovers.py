@@ -5,8 +5,10 @@ from __future__ import annotations
 from kcluster.core import traces as t
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.observe.failover_timeline import Timeline
+from kcluster.observe.failover_steps import Failover
+from kcluster.observe.timeline.timeline import Timeline
 from kcluster.wire.bus.control import ProcessEvent
+from kcluster.wire.bus.events import ClusterEvent
 from tests.support.observe.fake_journal import FakeJournal
 
 TOPIC = b"o" * 16
@@ -48,17 +50,31 @@ def image(
     return cluster_image
 
 
-def begun(victims: list[int], before: ClusterImage | None, journal: FakeJournal) -> Timeline:
+class FollowedFailover(Failover):
+    """A failover together with the timeline that follows its victims."""
+
+    def __init__(self, moments: list[ProcessEvent], before: ClusterImage | None) -> None:
+        super().__init__(moments, before)
+        self._timeline = Timeline()
+        self._timeline.followed = list(self.victims.values())
+
+    def add_events(self, events: list[ClusterEvent]) -> None:
+        last = self._timeline.last
+        self._timeline.apply(event for event in events if last is None or event.seq > last.seq)
+
+
+def begun(
+    victims: list[int], before: ClusterImage | None, journal: FakeJournal
+) -> FollowedFailover:
     """The victims were signalled at 1000 ms, and ended 3 ms later."""
-    timeline = Timeline(victims, before)
     for id in victims:
         journal.killed(1_000, id)
-    timeline.add_kill(
+    moments = [
         ProcessEvent(name, id, journal.incarnations.get(id, 1), int((1_000_000 + at) * 1e6))
         for id in victims
         for name, at in (("signalled", 1_000), ("died", 1_003))
-    )
-    return timeline
+    ]
+    return FollowedFailover(moments, before)
 
 
 def fencing(journal: FakeJournal, at: float, id: int = 1, cause: str = "died") -> None:
@@ -102,8 +118,8 @@ def returning(journal: FakeJournal, at: float, id: int = 1) -> None:
         )
 
 
-def ms_until(timeline: Timeline, stage: str) -> float | None:
+def ms_until(failover: Failover, stage: str) -> float | None:
     """Time from the first signal until all victims had reached `stage`. None before that."""
-    if not timeline.is_reached(stage):
+    if not failover.is_reached(stage):
         return None
-    return max((step.ms for step in timeline.steps() if step.event == stage), default=None)
+    return max((step.ms for step in failover.steps() if step.event == stage), default=None)

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from kcluster.basics.partitions import TopicPartition
-from kcluster.observe.partition_history import PartitionHistory, explain_partition
+from kcluster.observe.partition_history import PartitionHistory, explain_partitions
 from tests.support.observe.fake_journal import FakeJournal, clock
 
 ORDERS = TopicPartition("orders", 0)
 
 
 def history(journal: FakeJournal, tp: TopicPartition = ORDERS) -> PartitionHistory:
-    partition_history = explain_partition(journal.events, tp, clock)
-    assert partition_history is not None
-    return partition_history
+    return explain_partitions(journal.events, [tp], clock)[tp]

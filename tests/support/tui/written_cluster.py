@@ -68,6 +68,14 @@ class WrittenCluster:
         self.states[id] = "running"
         self.journal.resumed(self.now_ms + 1, id)
 
+    def restart(self, id: int) -> None:
+        """Let a broker run again. It does not rejoin the ISRs."""
+        self.states[id] = "running"
+        self.journal.started(self.now_ms + 10, id)
+        self.journal.coordinator(
+            self.now_ms + 20, t.BrokerRegistered(id, 9), t.BrokerUnfenced(id, 9)
+        )
+
     def fence(self, id: int, cause: str = "session expired") -> None:
         """Take a broker out of the ISRs, and give its partitions to the first other broker."""
         self.journal.coordinator(self.now_ms + 5, t.BrokerFenced(id, cause))

@@ -16,7 +16,6 @@ import itertools
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from functools import partial
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -25,14 +24,16 @@ import msgspec
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import broker_names, pluralize
-from kcluster.core.traces import Elected, Warned, WarningKind
-from kcluster.observe.event_traces import trace_of
-from kcluster.observe.fault_history import can_delay_messages, parse_fault_target
-from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership
+from kcluster.core.traces import Warned, WarningKind
+from kcluster.observe.event_traces import Restored, is_kind, trace_of
+from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership, is_unsafe_election
 from kcluster.observe.partition_history import explain_partitions
-from kcluster.observe.process_history import UNKNOWN, FormatTime
+from kcluster.observe.process_causes import UNKNOWN, FormatTime
+from kcluster.observe.timeline.faults import FaultInterval
+from kcluster.observe.timeline.processes import ProcessInterval
+from kcluster.observe.timeline.timeline import Timeline
 from kcluster.tools.chaos.load_checks.check_result import AnomalyRange, CheckResult
-from kcluster.tools.chaos.load_checks.fault_periods import FaultPeriod
+from kcluster.tools.chaos.load_checks.fault_periods import describe_interval, intervals_between
 from kcluster.wire.bus.events import ClusterEvent
 
 FINDINGS_MAX: Final = 100
@@ -116,18 +117,17 @@ def explain_anomalies(
     events: Sequence[ClusterEvent],
     begun_ms: int,
     clock: FormatTime,
-    faults: Sequence[FaultPeriod] = (),
+    timeline: Timeline,
 ) -> list[AnomalyFinding]:
     """Find the cause of each anomaly, and return the findings, the largest first.
 
-    `events` is the cluster's journal, and is empty if that cannot be read. `begun_ms` is the
-    beginning of the load by the wall clock. `faults` has the faults that were active during the
-    load.
+    `events` is the cluster's journal, and is empty if that cannot be read. `timeline` has applied
+    them. `begun_ms` is the beginning of the load by the wall clock.
     """
     partitions = {partition for _, partition, _ in result.runs if partition >= 0}
     tps = [TopicPartition(topic, partition) for partition in partitions]
     histories = explain_partitions(events, tps, clock) if tps else {}
-    restores = [event for event in events if event.event == "Restored"]
+    restores = [event for event in events if is_kind(event, Restored)]
     damages = _log_damage_warnings(events)
     findings = []
     for (name, partition, brokers), ranges in result.runs.items():
@@ -140,7 +140,7 @@ def explain_anomalies(
             damages=damages.get(tp, ()),
             leaderships=elected,
             begun_ms=begun_ms,
-            faults=faults,
+            timeline=timeline,
         )
         explained = [
             (anomaly_range, finder.find_cause(name, brokers, anomaly_range))
@@ -178,14 +178,8 @@ def uncleanly_elected_partitions(
     return frozenset(
         event.partition
         for event in events
-        if event.type == "election" and event.topic == topic and event.at_ms >= begun_ms
-        if _is_unsafe_election(event)
+        if event.topic == topic and event.at_ms >= begun_ms and is_unsafe_election(event)
     )
-
-
-def _is_unsafe_election(event: ClusterEvent) -> bool:
-    trace = trace_of(event)
-    return isinstance(trace, Elected) and trace.source in UNSAFE_SOURCES
 
 
 def _log_damage_warnings(
@@ -243,7 +237,7 @@ class _CauseFinder:
     leaderships: Sequence[Leadership]
     """The leaderships that began with an election during the load."""
     begun_ms: int
-    faults: Sequence[FaultPeriod]
+    timeline: Timeline
 
     def find_cause(
         self, anomaly: str, brokers: Sequence[int], anomaly_range: AnomalyRange
@@ -290,7 +284,7 @@ class _CauseFinder:
 
     def _contributing_faults(
         self, leadership: Leadership, anomaly_range: AnomalyRange
-    ) -> Iterator[FaultPeriod]:
+    ) -> Iterator[ProcessInterval | FaultInterval]:
         """Yield the faults that may have kept the records from reaching the new leader, or the old
         leader from learning of the election.
 
@@ -302,11 +296,12 @@ class _CauseFinder:
         for fault in self._active_faults(
             min(anomaly_range.at_ms, elected_ms), max(anomaly_range.last_ms, elected_ms)
         ):
-            if part := parse_fault_target(fault.kind, fault.target):
-                delays = partial(can_delay_messages, part, is_slow_disk=fault.is_slow_disk)
-                is_cause = delays(new, old) or delays(old, COORDINATOR)
+            if isinstance(fault, FaultInterval):
+                is_cause = fault.fault.can_delay(new, old) or fault.fault.can_delay(
+                    old, COORDINATOR
+                )
             else:
-                is_cause = fault.kind in ("down", "paused") and fault.target == str(new)
+                is_cause = fault.id == new
             text = _format_faults([fault])
             if is_cause and not any(text in cause for cause in leadership.causes):
                 yield fault
@@ -333,11 +328,10 @@ class _CauseFinder:
         )
         return _Cause((late, fault) if fault else (late,))
 
-    def _active_faults(self, from_ms: int, to_ms: int) -> Iterator[FaultPeriod]:
-        """Yield the faults that were active at any time between the two times, the oldest first."""
-        for fault in self.faults:
-            if fault.begin_ms <= to_ms and (fault.end_ms is None or fault.end_ms >= from_ms):
-                yield fault
+    def _active_faults(self, from_ms: int, to_ms: int) -> list[ProcessInterval | FaultInterval]:
+        """Return the faults that were active between these times of the load, the oldest first."""
+        first_ms = self.begun_ms + max(from_ms, 0)
+        return intervals_between(self.timeline, first_ms, self.begun_ms + to_ms)
 
     def _cause_from_log_damage(self, brokers: Sequence[int]) -> _Cause:
         """Return the log damage that one of these brokers has reported, as a cause."""
@@ -347,9 +341,9 @@ class _CauseFinder:
         return _Cause()
 
 
-def _format_faults(faults: Iterable[FaultPeriod]) -> str:
+def _format_faults(faults: Iterable[ProcessInterval | FaultInterval]) -> str:
     """Describe the newest NAMED_MAX different faults in one string."""
-    texts = list(dict.fromkeys(f"{fault.subject} {fault.text}" for fault in faults))
+    texts = list(dict.fromkeys(" ".join(describe_interval(fault)) for fault in faults))
     return "; ".join(texts[-NAMED_MAX:])
 
 

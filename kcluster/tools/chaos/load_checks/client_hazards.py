@@ -21,9 +21,11 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.client_core.batch_reader import BatchReader, FetchPosition
 from kcluster.client_core.operations import EARLIEST
 from kcluster.client_core.results import SHARE
+from kcluster.core.traces import PartitionsAdded, TopicDeleted
 from kcluster.errors import KclusterError
 from kcluster.observe.clients import client_text
-from kcluster.observe.leaderships import UNSAFE_SOURCES
+from kcluster.observe.event_traces import PowerLost, is_kind
+from kcluster.observe.leaderships import is_unsafe_election
 from kcluster.wire.records.batches import read_records
 
 if TYPE_CHECKING:
@@ -125,13 +127,12 @@ def _iter_hazards(cluster: Cluster, watch: ProducerConnectionWatcher | None) -> 
     admin = cluster._own_admin
     events = [event for event in cluster.events() if event.monotonic_ns // 1_000_000 >= since_ms]
     # A log that has lost committed records may end before an offset that was right.
-    if not any(event.event == "PowerLost" for event in events):
-        cut = {event.topic for event in events if event.fields.get("source") in UNSAFE_SOURCES}
+    if not any(is_kind(event, PowerLost) for event in events):
+        cut = {event.topic for event in events if is_unsafe_election(event)}
         for hazard in _commits_beyond_the_end(admin):
             if hazard.topic not in cut and not (watch and hazard in watch.commits):
                 yield hazard
-    resizings = ("PartitionsAdded", "TopicDeleted")
-    resized = {event.topic for event in events if event.event in resizings}
+    resized = {event.topic for event in events if is_kind(event, PartitionsAdded, TopicDeleted)}
     deadline = clock.monotonic() + KEYS_S
     for topic in sorted(writers.keys() - resized):
         # Stream processors write a changelog to the partition of the task, whatever its keys are.

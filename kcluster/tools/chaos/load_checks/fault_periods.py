@@ -1,7 +1,9 @@
-"""Reads from the journal of a cluster which faults were active during a load."""
+"""Reads from the timeline of a cluster which faults were active during a load."""
 
 from __future__ import annotations
 
+import itertools
+import sys
 from collections.abc import Iterable, Sequence
 from typing import Final, Literal, TypeAlias
 
@@ -9,21 +11,19 @@ import msgspec
 from msgspec.structs import replace
 
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.core.traces import ClockAdvanced
 from kcluster.observe import event_traces as e
-from kcluster.observe.fault_history import FaultSpan
-from kcluster.observe.partition_history import sort_by_time
-from kcluster.observe.process_history import FormatTime, ProcessHistories
+from kcluster.observe.process_causes import exit_cause
+from kcluster.observe.timeline.faults import FaultInterval
+from kcluster.observe.timeline.processes import ProcessInterval
+from kcluster.observe.timeline.timeline import Timeline
 from kcluster.wire.bus.events import ClusterEvent
 
 FAULTS_MAX: Final = 2_000
 """Maximum number of faults in a report. If there were more, faults that followed each other closely
 become one."""
 
-BEGINS: Final = ("Died", "Paused", "FaultSet", "ClockAdvanced")
-ENDS: Final = ("Ready", "Removed", "Resumed", "FaultHealed", "FaultEnded")
-"""The events with which the faults of a report begin and end."""
-
+ENDS: Final = (e.Ready, e.Removed, e.Resumed, e.FaultHealed, e.FaultEnded)
+"""The events with which commands end the faults of a report."""
 
 PeriodKind: TypeAlias = Literal["", "down", "paused", "clock", "link", "clients", "request", "disk"]
 
@@ -49,83 +49,62 @@ class FaultPeriod(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the fault delays the writes of a disk."""
 
 
-def faults_during(
-    events: Iterable[ClusterEvent], begun_ms: int, until_ms: int, format_time: FormatTime
-) -> list[FaultPeriod]:
-    """Return the periods in which processes did not run, and the faults that commands have set.
+def intervals_between(
+    timeline: Timeline, first_ms: int, last_ms: int
+) -> list[ProcessInterval | FaultInterval]:
+    """Return the exits, pauses and faults that have a part between these wall clock times, the
+    oldest first."""
+    of_processes = itertools.chain.from_iterable(timeline.processes.intervals.values())
+    intervals: list[ProcessInterval | FaultInterval] = [*timeline.faults.intervals]
+    intervals += (interval for interval in of_processes if interval.state != "unconfirmed")
+    active = (interval for interval in intervals if interval.overlaps(first_ms, last_ms))
+    return sorted(active, key=lambda interval: interval.begun.at_ms)
 
-    `begun_ms` is the beginning of the load by the wall clock, and `until_ms` its end in ms after
-    that.
-    """
-    histories = ProcessHistories(format_time)
-    ongoing: dict[tuple[str, int], FaultPeriod] = {}
-    """The processes that are down or paused, by the kind ("down" or "paused") and the process."""
-    periods: list[FaultPeriod] = []
 
-    def begin_period(kind: PeriodKind, text: str, event: ClusterEvent) -> None:
-        target = "coordinator" if event.broker == COORDINATOR else str(event.broker)
-        subject = target if event.broker == COORDINATOR else f"broker {target}"
-        period = FaultPeriod(
-            subject=subject,
-            text=text,
-            begin_ms=event.at_ms - begun_ms,
-            end_ms=None,
-            kind=kind,
-            target=target,
+def describe_interval(interval: ProcessInterval | FaultInterval) -> tuple[str, str]:
+    """Return the `subject` and the `text` of its period."""
+    if isinstance(interval, FaultInterval):
+        return f"{interval.fault.kind} {interval.fault.target}", interval.fault.effect
+    is_down = interval.state == "down"
+    return interval.begun.subject, f"down: {exit_cause(interval)}" if is_down else "paused"
+
+
+def _period_of(
+    interval: ProcessInterval | FaultInterval, begun_ms: int, until_ms: int
+) -> FaultPeriod:
+    subject, text = describe_interval(interval)
+    end_ms = None
+    if interval.ended is not None and interval.ended.at_ms - begun_ms <= until_ms:
+        end_ms = interval.ended.at_ms - begun_ms
+    begin_ms = interval.begun.at_ms - begun_ms
+    period = FaultPeriod(subject=subject, text=text, begin_ms=begin_ms, end_ms=end_ms)
+    if isinstance(interval, FaultInterval):
+        fault = interval.fault
+        return replace(
+            period, kind=fault.kind, target=fault.target, is_slow_disk=fault.is_slow_disk
         )
-        ongoing.setdefault((kind, event.broker), period)
+    target = "coordinator" if interval.id == COORDINATOR else str(interval.id)
+    return replace(period, kind=interval.state, target=target)
 
-    def end_period(kind: PeriodKind, event: ClusterEvent) -> None:
-        if period := ongoing.pop((kind, event.broker), None):
-            periods.append(replace(period, end_ms=event.at_ms - begun_ms))
 
-    for event in sort_by_time([entry for entry in events if not entry.topic]):
-        if event.at_ms > begun_ms + until_ms:
-            break
-        histories.apply(event)
-        match e.trace_of(event):
-            case e.Died():
-                end_period("paused", event)
-                begin_period("down", f"down: {histories.exit_cause(event.broker)}", event)
-            case e.Ready() | e.Removed():
-                end_period("down", event)
-            case e.Paused():
-                begin_period("paused", "paused", event)
-            case e.Resumed():
-                end_period("paused", event)
-            case ClockAdvanced():
-                at_ms = event.at_ms - begun_ms
-                periods.append(
-                    FaultPeriod(
-                        subject="clock", text=event.text, begin_ms=at_ms, end_ms=at_ms, kind="clock"
-                    )
+def faults_during(timeline: Timeline, begun_ms: int, until_ms: int) -> list[FaultPeriod]:
+    """Return the periods in which processes did not run, and the faults that commands have set.
+    `begun_ms` is the beginning of the load by the wall clock, and `until_ms` its end after that."""
+    intervals = intervals_between(timeline, begun_ms, begun_ms + until_ms)
+    periods = [_period_of(interval, begun_ms, until_ms) for interval in intervals]
+    for move in timeline.faults.clock_moves:
+        if 0 <= (at_ms := move.at_ms - begun_ms) <= until_ms:
+            periods.append(
+                FaultPeriod(
+                    subject="clock", text=move.text, begin_ms=at_ms, end_ms=at_ms, kind="clock"
                 )
-    periods += ongoing.values()
-    periods += [_period_of_span(span, begun_ms) for span in histories.faults.spans]
-    periods = [period for period in periods if period.end_ms is None or period.end_ms >= 0]
+            )
     periods.sort(key=lambda fault: fault.begin_ms)
     apart_ms = until_ms // FAULTS_MAX + 1
     while len(periods) > FAULTS_MAX and apart_ms <= until_ms:
         periods = _merge_nearby_faults(periods, apart_ms)
         apart_ms *= 2
     return periods[:FAULTS_MAX]
-
-
-def _period_of_span(span: FaultSpan, load_begun_ms: int) -> FaultPeriod:
-    fault = span.trace
-    begin_ms = span.begun_ms - load_begun_ms
-    end_ms = None if span.ended is None else span.ended.at_ms - load_begun_ms
-    subject = f"{fault.kind} {fault.target}"
-    return FaultPeriod(
-        subject=subject,
-        text=fault.effect,
-        begin_ms=begin_ms,
-        end_ms=end_ms,
-        times=1,
-        kind=fault.kind,
-        target=fault.target,
-        is_slow_disk=fault.is_slow_disk,
-    )
 
 
 def command_effect_time_ms(events: Iterable[ClusterEvent], started_ms: int) -> int:
@@ -135,10 +114,11 @@ def command_effect_time_ms(events: Iterable[ClusterEvent], started_ms: int) -> i
     at which a fault ended. It is `started_ms` if no fault began or ended.
     """
     since = [event for event in events if event.at_ms >= started_ms]
-    for names in (BEGINS, ENDS):
-        if times := [event.at_ms for event in since if event.event in names]:
-            return min(times)
-    return started_ms
+    timeline = Timeline(has_partitions=False)
+    timeline.apply(since)
+    if faults := faults_during(timeline, started_ms, sys.maxsize):
+        return started_ms + faults[0].begin_ms
+    return min((event.at_ms for event in since if e.is_kind(event, *ENDS)), default=started_ms)
 
 
 def _merge_nearby_faults(periods: Sequence[FaultPeriod], apart_ms: int) -> list[FaultPeriod]:

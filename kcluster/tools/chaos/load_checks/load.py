@@ -21,7 +21,8 @@ from kcluster.core.log.checkpoints import HIGH_WATERMARKS, parse_offsets
 from kcluster.errors import CorruptLogError
 from kcluster.guarantee_checks import groups
 from kcluster.guarantee_checks.groups import GroupMemberHistory
-from kcluster.observe.fault_history import count_injected_faults
+from kcluster.observe.timeline.faults import count_injected_faults
+from kcluster.observe.timeline.timeline import Timeline
 from kcluster.processes.datadir.journal import read_events
 from kcluster.supervisor_client.directories import cluster_directory
 from kcluster.supervisor_client.entries import own_entries
@@ -156,7 +157,9 @@ def check_load(
     begun_ms = load.metrics.begun_ms
     samples = load.metrics.sampler.samples()
     until_ms = samples.timeline_end_ms(settings.seconds)
-    faults = faults_during(events, begun_ms, until_ms, format_time_of_day)
+    timeline = Timeline(has_partitions=False)
+    events = timeline.apply_journal(events)
+    faults = faults_during(timeline, begun_ms, until_ms)
     producer = anomaly_causes.ProducerGuarantees(settings.acks, settings.is_idempotent)
     findings = anomaly_causes.explain_anomalies(
         result=result,
@@ -165,7 +168,7 @@ def check_load(
         events=events,
         begun_ms=begun_ms,
         clock=format_time_of_day,
-        faults=faults,
+        timeline=timeline,
     )
     marks = timeline_marks(events, findings, plan.topic, begun_ms, until_ms)
     notes = list(load.notes)

@@ -2,18 +2,21 @@ from __future__ import annotations
 
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core import traces as t
-from kcluster.observe.fault_history import count_injected_faults
+from kcluster.observe.timeline.faults import count_injected_faults
+from kcluster.observe.timeline.timeline import Timeline
 from kcluster.tools.chaos.load_checks import fault_periods as bounds
 from kcluster.tools.chaos.load_checks.fault_periods import (
     FaultPeriod,
     command_effect_time_ms,
     faults_during,
 )
-from tests.support.observe.fake_journal import NOON_MS, FakeJournal, clock
+from tests.support.observe.fake_journal import NOON_MS, FakeJournal
 
 
 def faults(journal: FakeJournal, until_ms: int = 10_000) -> list[FaultPeriod]:
-    return faults_during(journal.events, NOON_MS, until_ms, clock)
+    timeline = Timeline()
+    timeline.apply(journal.events)
+    return faults_during(timeline, NOON_MS, until_ms)
 
 
 def test_a_process_is_broken_from_its_end_until_it_is_ready_again() -> None:
@@ -27,7 +30,7 @@ def test_a_process_is_broken_from_its_end_until_it_is_ready_again() -> None:
         FaultPeriod(
             subject="broker 2",
             text="down: SIGKILL by kill-broker",
-            begin_ms=1_003,
+            begin_ms=1_000,
             end_ms=2_200,
             times=1,
             kind="down",
@@ -69,8 +72,8 @@ def test_a_pause_ends_with_the_process() -> None:
     journal.killed(2_000, 3)
     assert [(period.text, period.begin_ms, period.end_ms) for period in faults(journal)] == [
         ("paused", -500, 800),
-        ("paused", 1_000, 2_003),
-        ("down: SIGKILL by kill-broker", 2_003, None),
+        ("paused", 1_000, 2_000),
+        ("down: SIGKILL by kill-broker", 2_000, None),
     ]
 
 
@@ -148,7 +151,7 @@ def test_a_command_takes_effect_when_its_fault_begins_on_the_time_line() -> None
     journal.killed(500, 2)
     journal.ready(2_100, 2)
     journal.killed(2_500, 1)
-    _, fault = faults_during(journal.events, NOON_MS, 10_000, clock)
+    _, fault = faults(journal)
     assert command_effect_time_ms(journal.events, NOON_MS + 2_000) == NOON_MS + fault.begin_ms
     assert command_effect_time_ms(journal.events, NOON_MS + 3_000) == NOON_MS + 3_000
     journal.ready(3_400, 1)

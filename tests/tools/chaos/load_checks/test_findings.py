@@ -3,28 +3,15 @@
 from __future__ import annotations
 
 from kcluster.core import traces as t
-from kcluster.observe.process_history import UNKNOWN
+from kcluster.observe.process_causes import UNKNOWN
+from kcluster.observe.timeline.timeline import Timeline
 from kcluster.tools.chaos.load_checks import anomaly_causes
 from kcluster.tools.chaos.load_checks.anomaly_causes import AnomalyFinding, ProducerGuarantees
 from kcluster.tools.chaos.load_checks.check_result import AnomalyLocation, CheckResult
-from kcluster.tools.chaos.load_checks.fault_periods import FaultPeriod
 from tests.support.observe.fake_journal import NOON_MS, FakeJournal, clock
 
 ONE = ProducerGuarantees(1, is_idempotent=False)
 ALL = ProducerGuarantees(-1, is_idempotent=True)
-
-
-def fault(subject: str, text: str, begin_ms: int, end_ms: int | None) -> FaultPeriod:
-    kind, target = subject.split()
-    return FaultPeriod(
-        subject=subject,
-        text=text,
-        begin_ms=begin_ms,
-        end_ms=end_ms,
-        times=1,
-        kind=text if kind == "broker" else kind,
-        target=target,
-    )
 
 
 class Case:
@@ -61,7 +48,21 @@ class Case:
         for offset in offsets:
             self.result.add("lost-write", "", AnomalyLocation(0, offset, brokers, at_ms))
 
-    def find(self, *faults: FaultPeriod) -> list[AnomalyFinding]:
+    def fault(self, subject: str, effect: str, begin_ms: int, end_ms: int | None) -> None:
+        kind, target = subject.split()
+        number = self.journal.recorder.next_seq
+        if kind == "broker":
+            self.journal.paused(begin_ms, int(target))
+        else:
+            self.journal.faulty(begin_ms, number, target, "FaultSet", kind, effect)
+        if end_ms is not None and kind == "broker":
+            self.journal.resumed(end_ms, int(target))
+        elif end_ms is not None:
+            self.journal.faulty(end_ms, number, target, "FaultHealed", kind, effect)
+
+    def find(self) -> list[AnomalyFinding]:
+        timeline = Timeline()
+        timeline.apply(self.journal.events)
         return anomaly_causes.explain_anomalies(
             result=self.result,
             topic="orders",
@@ -69,7 +70,7 @@ class Case:
             events=self.journal.events,
             begun_ms=NOON_MS,
             clock=clock,
-            faults=faults,
+            timeline=timeline,
         )
 
     def texts(self) -> list[str]:
@@ -146,7 +147,8 @@ def test_a_leader_that_did_not_know_of_its_successor_is_named() -> None:
     case.journal.by(5_005, 3, t.BecameLeader("orders", 0, 1, 800, 800))
     case.lose(range(800, 810), 4_900)
     case.lose(range(810, 900), 7_000)
-    [finding] = case.find(fault("link 1/2,3,coordinator", "drops all messages", 4_000, 9_000))
+    case.fault("link 1/2,3,coordinator", "drops all messages", 4_000, 9_000)
+    [finding] = case.find()
     assert finding.causes == [
         "broker 3 was elected (epoch 0 to 1) with a log that ended at offset 800 (link"
         " 1/2,3,coordinator drops all messages); broker 1 still took records; the producer used"
@@ -172,7 +174,8 @@ def test_a_cut_link_is_named_although_it_ended_before_the_last_acknowledgement()
     case.journal.by(5_005, 3, t.BecameLeader("orders", 0, 1, 800, 800))
     case.lose(range(800, 810), 4_900)
     case.lose(range(810, 900), 9_400)
-    [finding] = case.find(fault("link 1/2,3,coordinator", "drops all messages", 4_000, 9_000))
+    case.fault("link 1/2,3,coordinator", "drops all messages", 4_000, 9_000)
+    [finding] = case.find()
     assert "(link 1/2,3,coordinator drops all messages)" in finding.causes[0]
 
 
@@ -180,32 +183,22 @@ def test_a_loss_names_the_faults_that_kept_the_records_from_the_new_leader() -> 
     case = Case()
     case.elect(5_000, 1, 3, 1, 800)
     case.lose(range(800, 810), 4_500)
-    [finding] = case.find(
-        fault("link 1-3", "ended earlier", 1_000, 2_000),
-        fault("link 2-3", "is between others", 4_000, None),
-        fault("disk 3", "delays nothing", 4_000, None),
-        FaultPeriod(
-            subject="disk 3",
-            text="delays writes",
-            begin_ms=4_000,
-            end_ms=None,
-            times=1,
-            kind="disk",
-            target="3",
-            is_slow_disk=True,
-        ),
-        fault("broker 2", "paused", 4_000, 4_995),
-        fault("broker 3", "paused", 4_000, 4_995),
-    )
+    case.fault("link 1-3", "ended earlier", 1_000, 2_000)
+    case.fault("link 2-3", "is between others", 4_000, None)
+    case.fault("disk 3", "has no free space", 4_000, None)
+    case.fault("disk 3", "delays writes", 4_000, None)
+    case.fault("broker 2", "paused", 4_000, 4_995)
+    case.fault("broker 3", "paused", 4_000, 4_995)
+    [finding] = case.find()
     assert "ended at offset 800 (disk 3 delays writes; broker 3 paused);" in finding.causes[0]
 
 
 def test_all_faults_that_may_have_held_up_a_response_are_named() -> None:
     case = Case()
     case.result.add("duplicate", "", AnomalyLocation(0, 300, (), 5_000, 290))
-    [finding] = case.find(
-        fault("request Produce", "fails", 1_000, None), fault("request Fetch", "fails", 2_000, None)
-    )
+    case.fault("request Produce", "fails", 1_000, None)
+    case.fault("request Fetch", "fails", 2_000, None)
+    [finding] = case.find()
     assert finding.causes[-1] == "request Produce fails; request Fetch fails"
 
 
@@ -289,12 +282,10 @@ def test_a_repeated_record_is_explained_by_the_settings_of_the_producer() -> Non
 def test_a_repeated_record_is_explained_by_the_fault_that_held_up_the_response() -> None:
     case = Case()
     case.result.add("duplicate", "", AnomalyLocation(0, 300, (), 50_000, 290))
-    faults = [
-        fault("broker 2", "paused", 1_000, 2_000),
-        fault("request Produce", "never answers", 40_000, 41_000),
-        fault("broker 3", "paused", 60_000, None),
-    ]
-    [finding] = case.find(*faults)
+    case.fault("broker 2", "paused", 1_000, 2_000)
+    case.fault("request Produce", "never answers", 40_000, 41_000)
+    case.fault("broker 3", "paused", 60_000, None)
+    [finding] = case.find()
     assert finding.causes[1:] == ["request Produce never answers"]
 
 
@@ -418,11 +409,10 @@ def test_a_loss_names_only_the_faults_between_its_records_and_the_election() -> 
     case = Case()
     case.elect(at=5_000, before=1, leader=3, epoch=1, end=800)
     case.lose(range(800, 810), 4_500)
-    [finding] = case.find(
-        fault("link 1-coordinator", "drops all messages", 4_800, None),
-        fault("link 1-3", "began later", 6_000, None),
-        fault("request 3", "fails", 4_000, None),
-    )
+    case.fault("link 1-coordinator", "drops all messages", 4_800, None)
+    case.fault("link 1-3", "began later", 6_000, None)
+    case.fault("request 3", "fails", 4_000, None)
+    [finding] = case.find()
     assert "ended at offset 800 (link 1-coordinator drops all messages);" in finding.causes[0]
 
 

@@ -1,0 +1,49 @@
+"""The intervals in which the faults of `kcluster fault` were active."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from kcluster.core.traces import ClockAdvanced
+from kcluster.observe import event_traces as e
+from kcluster.observe.timeline.intervals import Interval
+from kcluster.wire.bus.events import ClusterEvent
+
+
+@dataclass(slots=True, eq=False, kw_only=True)
+class FaultInterval(Interval):
+    fault: e.FaultSet
+
+
+class FaultTimeline:
+    def __init__(self, limit: int | None) -> None:
+        self.intervals: deque[FaultInterval] = deque(maxlen=limit)
+        """The oldest first."""
+        self.open: dict[int, FaultInterval] = {}
+        """The active faults, by their numbers."""
+        self.clock_moves: deque[ClusterEvent] = deque(maxlen=limit)
+
+    def apply(self, event: ClusterEvent, trace: e.FaultTrace) -> None:
+        if isinstance(trace, e.FaultSet):
+            self.open[trace.fault] = FaultInterval(begun=event, fault=trace)
+            self.intervals.append(self.open[trace.fault])
+        elif interval := self.open.pop(trace.fault, None):
+            interval.ended = event
+
+    def end_all(self, event: ClusterEvent) -> None:
+        while self.open:
+            self.open.popitem()[1].ended = event
+
+
+def count_injected_faults(events: Iterable[ClusterEvent], first_ms: int, last_ms: int) -> int:
+    """Count the faults that commands have injected from `first_ms` to `last_ms` (wall clock,
+    inclusive). Each process that was killed, stopped or paused counts, as does each `kcluster
+    fault` and each move of the clock. An exit does not: it follows from one of these."""
+    return sum(
+        e.is_kind(event, e.Signalled, e.Paused, e.FaultSet, ClockAdvanced)
+        or (e.is_kind(event, e.Asked) and not e.convert_event(event, e.Asked).is_repair)
+        for event in events
+        if first_ms <= event.at_ms <= last_ms
+    )
