@@ -114,6 +114,8 @@ def _effect_texts(outage: Outage, *, is_stalled: bool) -> Iterator[str]:
     write = outage.latest_first_write
     if write is not None and not is_stalled:  # The longest gap is known only after the stall.
         yield from _describe_write_gap(outage, write)
+    elif outage.stalled_ms and not is_stalled:
+        yield f"no writes for about {duration_text(outage.stalled_ms, decimals=0)}"
     if outage.cut_records:
         yield f"{pluralize(outage.cut_records, 'record')} cut off"
     yield from _describe_affected_partitions(outage.below_min_isr, "below min ISR")

@@ -360,6 +360,8 @@ class View:
         self.timeline.apply_journal(journal)
         self._stalls = StallTracker()
         self.past.clear()
+        self.traffic.clear()
+        self.broker_lags.clear()
         first_ms = journal[0].at_ms if journal else 0
         known = (*self.recent_events, *self._pending)
         commands = [event for event in known if event.type == COMMAND and event.at_ms >= first_ms]
@@ -418,6 +420,8 @@ class View:
             self.timeline.apply(event for event in events if event.type != COMMAND)
             self.outages.observe(snapshot)
             self.stall = self._stalls.find_stall()
+            if (outage := self.outages.current) and (stall := self.stall_of(outage)):
+                outage.note_stall(stall.longest_ms)
             self._sample_traffic_and_cpu(snapshot)
         else:
             self._sample_record_rates(snapshot)

@@ -150,3 +150,34 @@ def test_a_limit_bounds_the_intervals() -> None:
     timeline = Timeline(limit=3)
     timeline.apply(journal.events)
     assert [begin for _, begin, _ in intervals(timeline, 1)] == [470, 480, 490]
+
+
+def test_a_fault_ends_with_a_supervisor_that_is_killed_while_the_coordinator_is_down() -> None:
+    journal = FakeJournal()
+    for id in (COORDINATOR, 1):
+        journal.started(0, id)
+    journal.killed(100, COORDINATOR)
+    journal.faulty(200, 1, "1-2")
+    for id in (COORDINATOR, 1):
+        journal.started(9_000, id)
+    timeline = timeline_of(journal.events)
+    assert not timeline.faults.open and not timeline.outages.open
+
+
+def test_a_late_event_is_no_boot() -> None:
+    journal = FakeJournal()
+    journal.paused(1_000, 1)
+    journal.resumed(91_000, 1)
+    journal.by(990, 1, t.BrokerStalled(1, 1_000, is_disk=True))
+    journal.paused(92_000, 1)
+    assert timeline_of(journal.events).last == journal.events[-1]
+
+
+def test_a_process_that_is_paused_during_its_start_is_down_until_it_is_ready() -> None:
+    journal = FakeJournal()
+    journal.killed(1_000, 1)
+    journal.started(1_500, 1)
+    journal.paused(1_600, 1)
+    journal.resumed(1_700, 1)
+    journal.ready(5_000, 1)
+    assert intervals(timeline_of(journal.events), 1)[-1] == ("down", 1_700, 5_000)

@@ -285,3 +285,12 @@ def test_an_outage_that_was_over_before_a_stall_is_not_blamed() -> None:
     cluster.run(5)
     assert cluster.view.stall is not None
     assert stall_of(cluster) == ""
+
+
+def test_an_outage_without_an_election_keeps_the_time_of_its_stall() -> None:
+    cluster = written_cluster()
+    cluster.pause(1)
+    cluster.run(5)
+    cluster.resume(1)
+    cluster.run(2, ALL)
+    assert "over: broker 1 paused: no writes for about 5 s, no leader moved" in cluster.overview()

@@ -276,14 +276,14 @@ def _result_json(
     head = {"signal": plan.signal, "seed": plan.seed}
     if report is None and plan.times == 1:
         [failover] = result.failovers
-        return {**head, "reached": failover.stage, "failover": failover_steps(failover, first_id)}
+        return {**head, "reached": failover.stage, "timeline": failover_steps(failover, first_id)}
     return {
         **head,
         "kills": [
             {
                 "ids": [process_id_for_json(id, first_id) for id in failover.victims],
                 **{f"{step}_ms": time_to_stage_ms(failover, step) for step in STEPS},
-                "failover": failover_steps(failover, first_id),
+                "timeline": failover_steps(failover, first_id),
             }
             for failover in result.failovers
         ],

@@ -129,11 +129,13 @@ class Outage:
         leader."""
         self.healed_ns = 0
         """When its fault ended; 0 before, and for other outages."""
+        self.stalled_ms = 0
+        """The longest stall of writes that the TUI has shown with this outage."""
         self.has_gap = False
         """Whether events of its time are missing, so that its effects are not known."""
         self.is_over = False
         self.facts: dict[bool, list[str]] = {}
-        """The cache of `outage_effects`."""
+        """The cache of `outage_effects`, by whether writes are stalled now."""
 
     def add(self, event: ClusterEvent) -> None:
         if event is self.last:
@@ -144,6 +146,10 @@ class Outage:
             self.events.append(event)
         else:
             self.more += 1
+
+    def note_stall(self, duration_ms: int) -> None:
+        self.stalled_ms = max(self.stalled_ms, duration_ms)
+        self.facts.pop(False, None)
 
     def end_downtimes(self, at_ns: int, topic: str | None = None) -> None:
         """End the downtimes of all partitions, or of those of one topic."""

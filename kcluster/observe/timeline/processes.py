@@ -35,6 +35,9 @@ class ProcessTimeline:
         """The intervals of each process, the oldest first. They do not overlap."""
         self.open: dict[int, ProcessInterval] = {}
         """The interval of each process that serves nobody now."""
+        self._by_state: dict[tuple[int, Absence], deque[ProcessInterval]] = defaultdict(
+            lambda: deque(maxlen=limit)
+        )
         self.fenced: set[int] = set()
         self._unconfirmed: set[int] = set()
         self._events: dict[tuple[int, type], deque[ClusterEvent]] = defaultdict(
@@ -63,9 +66,14 @@ class ProcessTimeline:
                     )  # Its exit has no event, because the supervisor was killed.
             case e.Paused():
                 self.begin(id, "paused", event)
-            case e.Resumed() if state == "paused":
+            case e.Resumed() if interval is not None and state == "paused":
                 self._end(id, event)
-                if id in self._unconfirmed:
+                down = self.interval_at(id, "down", interval.begun)
+                if down is not None and not self.last_event(id, e.Ready, event, after=down.begun):
+                    starting = self.begin(id, "down", event)  # It was paused during its start.
+                    starting.died = down.died
+                    starting.command = down.command
+                elif id in self._unconfirmed:
                     self.begin(id, "unconfirmed", event)
             case t.BrokerUnconfirmed():
                 self._unconfirmed.add(id)
@@ -92,6 +100,7 @@ class ProcessTimeline:
         self._end(id, event)
         interval = self.open[id] = ProcessInterval(begun=event, id=id, state=state)
         self.intervals[id].append(interval)
+        self._by_state[id, state].append(interval)
         return interval
 
     def _end(self, id: int, event: ClusterEvent) -> None:
@@ -135,9 +144,10 @@ class ProcessTimeline:
     ) -> ProcessInterval | None:
         """Return the last interval in this state, if it lasted into the `within_ms` before the
         event."""
-        for interval in reversed(self.intervals[id]):
-            if interval.state == state and time_order(interval.begun) <= time_order(event):
-                return interval if interval.covers(event, within_ms) else None
+        intervals = self._by_state[id, state]
+        count = bisect_right(intervals, time_order(event), key=lambda it: time_order(it.begun))
+        if count and intervals[count - 1].covers(event, within_ms):
+            return intervals[count - 1]
         return None
 
     def absent_since_ns(self, id: int, at_ns: int) -> int:

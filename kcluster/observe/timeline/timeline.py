@@ -25,8 +25,8 @@ from kcluster.wire.bus.events import (
 )
 
 BOOTED_NS: Final = 60 * 10**9
-"""When the monotonic time falls by more than this limit from one event to the next, the machine has
-booted. Events of several processes may be out of order by less."""
+"""When the monotonic time falls by this much more than the wall clock from one event to the next,
+the machine has booted. An event that arrives late has an earlier time by both clocks."""
 
 OF_PARTITIONS: Final = frozenset({
     t.Elected, t.IsrShrunk, t.IsrExpanded, t.FirstCommitted, t.Truncated, t.LogReset,
@@ -54,7 +54,8 @@ class Timeline:
         """Before this event, the journal has only the events of LASTING_TYPES, but all of them."""
         self._known_since_ns = 0
         self._shift_ns = 0
-        self._does_coordinator_run = False
+        self._started: set[int] = set()
+        """The processes whose last start has no exit yet."""
 
     def begin_with(self, snapshot: ClusterSnapshot, at_ns: int, last_seq: int) -> None:
         """Take the state at this monotonic time instead of the events up to `last_seq`."""
@@ -94,10 +95,11 @@ class Timeline:
         return applied
 
     def _with_rising_time(self, event: ClusterEvent) -> ClusterEvent:
-        last = self.last
-        if last is not None and event.monotonic_ns + self._shift_ns < last.monotonic_ns - BOOTED_NS:
-            passed_ns = max(event.at_ms - last.at_ms, 1) * 10**6
-            self._shift_ns = last.monotonic_ns + passed_ns - event.monotonic_ns
+        if (last := self.last) is not None:
+            passed_ns = (event.at_ms - last.at_ms) * 10**6
+            risen_ns = event.monotonic_ns + self._shift_ns - last.monotonic_ns
+            if risen_ns < min(passed_ns, 0) - BOOTED_NS:
+                self._shift_ns += max(passed_ns, 1) - risen_ns
         if not self._shift_ns:
             return event
         return replace(event, monotonic_ns=event.monotonic_ns + self._shift_ns)
@@ -129,9 +131,10 @@ class Timeline:
             # Without a command about the process, it is ended to stop or to restore the cluster.
             if trace.is_commanded and self.processes.open[event.broker].command is None:
                 self.outages.end_all(event.monotonic_ns, is_time_known=True)
-            self._does_coordinator_run &= event.broker != COORDINATOR
-        elif isinstance(trace, e.Started) and event.broker == COORDINATOR:
-            if self._does_coordinator_run:  # Its supervisor was killed, and all faults with it.
+            self._started.discard(event.broker)
+        elif isinstance(trace, e.Started):
+            if event.broker in self._started:  # Its supervisor was killed, and all faults with it.
+                self._started.clear()
                 self.faults.end_all(event)
                 self.outages.end_all(event.monotonic_ns, is_time_known=False)
-            self._does_coordinator_run = True
+            self._started.add(event.broker)
