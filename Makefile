@@ -184,6 +184,7 @@ test-advice: $(TEST_READY)
 	$(PY) -m pytest -n 12 --maxschedchunk 1 -ra tests/live/faults/test_slow_disks.py
 	$(PY) -m pytest -n 3 --maxschedchunk 1 tests/live/faults/test_topic_impact_sweep.py -k "not thousand"
 	$(PY) -m pytest tests/live/faults/test_topic_impact_sweep.py -k thousand
+	$(PY) -m pytest -n 3 --maxschedchunk 1 tests/live/faults/test_loss_sweep.py
 
 bench: $(TEST_READY)  ## measure how fast a cluster takes records
 	$(PY) -m kcluster.cli.main bench produce

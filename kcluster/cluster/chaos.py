@@ -1,8 +1,7 @@
 """`cluster.chaos`: injects the faults of a scenario while the program keeps running.
 
-    with cluster.chaos("split", min_faults=1) as chaos:
+    with cluster.chaos("split") as chaos:
         run_my_service(cluster.bootstrap)
-    assert chaos.report["verdict"] == "ok"
 
 A worker process runs the scenario and its checked load. In threads of the program they would share
 its GIL: a busy test would delay the faults and falsify the times in the report, and the load would
@@ -14,7 +13,6 @@ from __future__ import annotations
 import random
 import shlex
 import threading
-import warnings
 from functools import partial
 from typing import Any, Final, Self
 
@@ -22,7 +20,7 @@ import msgspec
 
 from kcluster.basics.quantities import parse_duration_ms
 from kcluster.basics.wording import pluralize
-from kcluster.errors import InvalidInput, KclusterError, NotRunning, Unhealthy
+from kcluster.errors import CheckFailed, InvalidInput, KclusterError, NotRunning, Unhealthy
 from kcluster.supervisor_client.cluster_file import lock_holder_pid
 from kcluster.supervisor_client.find import recorded_cluster
 
@@ -46,7 +44,8 @@ class ScenarioOptions(msgspec.Struct, frozen=True, kw_only=True):
     duration_ms: int | None = None
     """How long the run lasts. With None, it lasts until the program exits, and without a program as
     long as the scenario says."""
-    min_faults: int = 0
+    min_faults: int = 1
+    max_outage_ms: int | None = None
     acks: int = -1
     command: str = ""
     """The command line that repeats the run, for the report."""
@@ -68,14 +67,14 @@ def random_seed() -> int:
 class Chaos:
     """A running chaos scenario, as `Cluster.chaos` returns it.
 
-    The end of a `with` or `async with` block ends the scenario as `end` does. A violated guarantee
-    raises nothing, so check `report["verdict"]`. The verdict covers the records of the scenario's
-    own load, and not those of the program.
+    The end of a `with` or `async with` block ends the scenario as `end` does, and raises what
+    `wait` raises, unless the block has an exception of its own. The verdict covers the records of
+    the scenario's own load, and the acknowledged records that the cluster has lost in any topic.
 
     That load writes to the topic `kcluster-chaos`, which has `min.insync.replicas=2` on three
     brokers. The program's topics have Kafka's default of 1, unless it sets another value. One
-    broker alone can then acknowledge a record, and lose it in a power failure, which is no
-    violation."""
+    broker alone can then acknowledge a record, and lose it in a power failure. Kafka allows
+    that, but it fails the check."""
 
     report: dict[str, Any]
     """What `kcluster chaos run -o json` prints; empty until the scenario has ended."""
@@ -86,7 +85,8 @@ class Chaos:
         scenario: str,
         duration: float | None,
         seed: int | None,
-        min_faults: int = 0,
+        min_faults: int = 1,
+        max_outage: float | None = None,
     ) -> None:
         from kcluster.processes.worker import Worker  # noqa: PLC0415 - rarely needed
 
@@ -97,17 +97,21 @@ class Chaos:
         if duration is not None:
             words += ["--duration", f"{duration}s"]
         words += ["--seed", str(seed)]
-        if min_faults:
+        if min_faults != 1:
             words += ["--min-faults", str(min_faults)]
+        if max_outage is not None:
+            words += ["--max-outage", f"{max_outage}s"]
         options = ScenarioOptions(
             scenario=str(scenario),  # it may be a Path
             seed=seed,
             cluster=cluster,
             duration_ms=None if duration is None else parse_duration_ms(f"{duration}s"),
             min_faults=min_faults,
+            max_outage_ms=None if max_outage is None else parse_duration_ms(f"{max_outage}s"),
             command=shlex.join([*words, str(scenario)]),
         )
         self.report = {}
+        self._sentence = ""
         self._command = options.command
         self._directory, _ = recorded_cluster(cluster)
         if lock_holder_pid(self._directory) is None:
@@ -116,7 +120,7 @@ class Chaos:
             ).suggesting_start()
         self._counted = RunGoesOn(begun_ms=0, until_ms=-1)
         self._error: KclusterError | None = None
-        self._worker = Worker[dict[str, Any]](
+        self._worker = Worker[tuple[dict[str, Any], str]](
             "scenario", RUNNER, options, partial(lock_holder_pid, self._directory)
         )
         self._has_begun = threading.Event()
@@ -133,7 +137,7 @@ class Chaos:
 
     def _receive_worker_report(self) -> None:
         try:
-            self.report = self._worker.wait_for_result(self._on_progress)
+            self.report, self._sentence = self._worker.wait_for_result(self._on_progress)
         except KclusterError as error:
             self._error = error
         finally:
@@ -164,13 +168,14 @@ class Chaos:
     def wait(self) -> dict[str, Any]:
         """Wait until the scenario's duration is over, and return its report.
 
-        Warns if no fault was triggered.
-
-        Raises UsageError if the scenario could not run. Unless a record was lost, it also raises if
-        fewer than `min_faults` faults were triggered, if a step names something that does not
-        exist, or if all steps failed.
+        Raises CheckFailed if an acknowledged record is lost, a guarantee is violated, or an outage
+        was longer than `max_outage`. Otherwise it raises Unhealthy if the check is incomplete,
+        fewer than `min_faults` faults were triggered, a step names something that does not exist,
+        or all steps failed. It raises UsageError if the scenario could not run.
         """
         report = self._await_report()
+        if report["verdict"] in ("violated", "lost", "outage"):
+            raise CheckFailed(self._sentence, "", "kcluster chaos report -o wide")
         if report["failed_steps"] and report["verdict"] == "incomplete":
             raise Unhealthy("steps of the scenario failed", "\n".join(report["failed_steps"]))
         struck = report["faults_struck"]
@@ -182,9 +187,8 @@ class Chaos:
                 "the scenario ended too early, or its steps failed",
                 f"keep the program working while chaos.faults_struck < {min_faults}",
             )
-        if not struck:
-            text = "no fault was triggered, so the scenario's report says nothing about failures"
-            warnings.warn(text, stacklevel=2)
+        if report["verdict"] != "ok":
+            raise Unhealthy(self._sentence, "\n".join(report["notes"]), "kcluster chaos report")
         return report
 
     def _await_report(self) -> dict[str, Any]:

@@ -65,7 +65,7 @@ class FailoverResult(msgspec.Struct, frozen=True):
     """The steps of the failover, up to the one that `wait` names. Each has its `event`, and the
     `ms` since the kill."""
     lost: int | None = None
-    """With `pause_followers`, how many records the leader has truncated from its log afterwards."""
+    """With `pause_followers`, how many records the leader has truncated from all its logs."""
 
 
 def failover(

@@ -210,6 +210,8 @@ class Truncated(PartitionTrace, frozen=True):
 
     from_offset: int
     to_offset: int
+    log_start_offset: int = -1
+    """The follower's log start offset before; -1 if the journal lacks it."""
 
 
 class LogReset(PartitionTrace, frozen=True):
@@ -225,6 +227,8 @@ class LogReset(PartitionTrace, frozen=True):
     """Why the follower starts over although its leader has all its offsets: "lacks start", "missed
     removals" of tombstones or markers, "lost compacted" records, or "damaged files". Otherwise it
     is empty."""
+    log_start_offset: int = -1
+    """The follower's log start offset before; -1 if the journal lacks it."""
 
 
 class SegmentRolled(PartitionTrace, frozen=True):

@@ -43,6 +43,7 @@ from kcluster.observe.held_back import (
 from kcluster.observe.snapshot import (
     MIN_ISR,
     SCHEMA,
+    UNCLEAN,
     BrokerStatus,
     ClusterSnapshot,
     CoordinatorStatus,
@@ -216,6 +217,7 @@ def build_snapshot(
         missing_packages=description.packages.missing,
         broker_session_ms=description.broker_session_ms,
         possible_losses=description.possible_losses,
+        lost_records=description.lost_records,
     )
     return with_health(snapshot)
 
@@ -297,7 +299,8 @@ class PartitionStatusCache:
         self._sources: list[tuple[BrokerReport, bool]] = []
         self._states: dict[Key, PartitionChanged] = {}
         """The metadata of each partition, in the order of `statuses`."""
-        self._min_isr: dict[str, int] = {}
+        self._settings: dict[str, tuple[int, bool]] = {}
+        """The min.insync.replicas of each topic, and whether it allows unclean elections."""
         """`min.insync.replicas` of each topic."""
         self._caps_min_isr = True
         self._statuses: dict[Key, PartitionStatus] = {}
@@ -366,12 +369,15 @@ class PartitionStatusCache:
             for index, state in sorted(topic.partitions.items())
         }
         of_cluster = options | image.config_overrides(BROKER_RESOURCE, "")
-        min_isr = {
-            name: int((of_cluster | image.config_overrides(TOPIC_RESOURCE, name)).get(MIN_ISR, 1))
-            for name in image.topics
-        }
-        moved = {name for name, value in min_isr.items() if self._min_isr.get(name) != value}
-        self._min_isr = min_isr
+        settings = {}
+        for name in image.topics:
+            configs = of_cluster | image.config_overrides(TOPIC_RESOURCE, name)
+            settings[name] = (
+                int(configs.get(MIN_ISR, 1)),
+                configs.get(UNCLEAN, "").lower() == "true",
+            )
+        moved = {name for name, value in settings.items() if self._settings.get(name) != value}
+        self._settings = settings
         self._caps_min_isr = not is_before(parse_release(options.get(LIKE_KAFKA, "")), CAPS_MIN_ISR)
         for key in before.keys() - self._states.keys():
             self._statuses.pop(key, None)
@@ -407,6 +413,7 @@ class PartitionStatusCache:
         live_leader = leader if leading is not None and leading.is_current else None
         hanging_offsets = sorted(self.hanging.offsets.get(key, ()))
         topic, partition = key
+        min_isr, allows_unclean_election = self._settings[topic]
         return PartitionStatus(
             topic=topic,
             partition=partition,
@@ -423,13 +430,12 @@ class PartitionStatusCache:
             removing=state.removing,
             last_stable_offset=last_stable_offset(leader),
             held_back=find_blocking_transaction(leader, transactions, hanging_offsets, now_ms),
-            min_isr=effective_min_isr(
-                self._min_isr[topic], len(state.replicas), is_capped=self._caps_min_isr
-            ),
+            min_isr=effective_min_isr(min_isr, len(state.replicas), is_capped=self._caps_min_isr),
             last_known_elr=sorted(state.last_known_elr),
             stalled_by=live_leader.stalled_by if live_leader else [],
             throttled=live_leader.throttled if live_leader else [],
             hanging_offsets=hanging_offsets,
+            allows_unclean_election=allows_unclean_election,
         )
 
     def _update_totals(self) -> None:

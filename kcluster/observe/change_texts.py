@@ -18,25 +18,30 @@ NAMED_MAX: Final = 3
 """How many different changes of ISRs get a line."""
 
 
-def describe_change(
+def describe_new_leaders(
     before: ClusterSnapshot, after: ClusterSnapshot, elected_ms: float | None
 ) -> Iterator[str]:
-    """Yield a line for the new leaders, and one for each change of ISRs. `elected_ms` is the
-    time until the last election, if that is known."""
+    """Yield a line if there are any. `elected_ms` is the time until the last election, if known."""
     old = {partition.tp: partition for partition in before.partitions}
     by_leader: dict[int, list[PartitionStatus]] = {}
-    by_isrs: dict[str, list[PartitionStatus]] = {}
     for partition in _users_first(after.partitions):
-        previous = old.get(partition.tp, partition)
-        if partition.leader != previous.leader and not partition.is_offline:
+        if partition.leader != old.get(partition.tp, partition).leader and not partition.is_offline:
             by_leader.setdefault(partition.leader, []).append(partition)
-        if partition.isr != previous.isr:
-            change = f"{_format_isr(previous)} → {_format_isr(partition)}"
-            by_isrs.setdefault(change, []).append(partition)
     if by_leader:
         time = "" if elected_ms is None else f" after {duration_text(elected_ms)}"
         leaders = (f"broker {id} for {partition_names(by_leader[id])}" for id in sorted(by_leader))
         yield f"new leaders{time}: {'; '.join(leaders)}"
+
+
+def describe_isr_changes(before: ClusterSnapshot, after: ClusterSnapshot) -> Iterator[str]:
+    """Yield a line for each change of ISRs."""
+    old = {partition.tp: partition for partition in before.partitions}
+    by_isrs: dict[str, list[PartitionStatus]] = {}
+    for partition in _users_first(after.partitions):
+        previous = old.get(partition.tp, partition)
+        if partition.isr != previous.isr:
+            change = f"{_format_isr(previous)} → {_format_isr(partition)}"
+            by_isrs.setdefault(change, []).append(partition)
     for change in list(by_isrs)[:NAMED_MAX]:
         yield f"in-sync replicas (ISR) {change}: {partition_names(by_isrs[change])}"
     if others := [partition for of in list(by_isrs.values())[NAMED_MAX:] for partition in of]:

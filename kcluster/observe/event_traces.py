@@ -109,6 +109,17 @@ class PowerLost(ChaosTrace, frozen=True):
     """A power loss was imitated: the unsynced data of a killed process were removed."""
 
 
+class LogAtPowerLoss(SupervisorTrace, frozen=True):
+    """The supervisor has read the offsets of a replica's log, before a power loss damaged it."""
+
+    event_type: ClassVar[str] = "log"
+
+    log_start_offset: int
+    log_end_offset: int
+    is_damaged: bool
+    """Whether the log had records that were not synced, so that it may have lost some."""
+
+
 class FaultTrace(ChaosTrace, frozen=True):
     fault: int
     """The number of the fault."""

@@ -25,6 +25,7 @@ from kcluster.wire.security import Security
 SCHEMA = 1
 
 MIN_ISR = "min.insync.replicas"
+UNCLEAN = "unclean.leader.election.enable"
 
 Key = tuple[str, int]
 """Topic and number of a partition."""
@@ -98,6 +99,8 @@ class PartitionStatus(msgspec.Struct, frozen=True, gc=False):
     hanging_offsets: list[int] = []
     """The first offsets of the open transactions that no transaction coordinator will end. The list
     is empty while a transaction coordinator is down or is loading, and for any other Kafka."""
+    allows_unclean_election: bool = False
+    """`unclean.leader.election.enable` of the topic; False for any other Kafka."""
 
     @property
     def tp(self) -> TopicPartition:
@@ -356,9 +359,11 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
     broker_session_ms: int = 0
     """The time after which the coordinator fences a broker that sends no heartbeats."""
     possible_losses: dict[str, dict[int, int]] | None = None
-    """The wall clock time in ms of the last possible loss of acknowledged records, by topic and
-    partition. An entry stays until the cluster stops, a snapshot is restored, or its topic is
-    deleted. None for any other Kafka."""
+    """The wall clock time in ms of the last certain or possible loss of acknowledged records, by
+    topic and partition. An entry stays until the partition is known to be whole, the cluster stops,
+    a snapshot is restored, or its topic is deleted. None for any other Kafka."""
+    lost_records: dict[str, dict[int, int]] = {}
+    """How many records these partitions are known to have lost."""
 
     @property
     def is_healthy(self) -> bool:

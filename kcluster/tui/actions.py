@@ -10,6 +10,7 @@ from functools import partial
 from typing import assert_never
 
 from kcluster.basics.command_hints import runnable
+from kcluster.basics.partitions import OFFSETS_TOPIC
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import join_with_and
 from kcluster.cluster.faults import Faults
@@ -18,9 +19,10 @@ from kcluster.cluster.operations.leader_ahead import kill_leader_ahead_of_isr
 from kcluster.cluster.operations.reassigner import Reassigner
 from kcluster.cluster.operations.repair import repair
 from kcluster.cluster.process_connections import ProcessConnections
+from kcluster.observe.diagnosis.availability import partition_names
 from kcluster.observe.diagnosis.steps import Action, Step
 from kcluster.observe.diagnosis.texts import ABORT_WARNING, describe_step
-from kcluster.observe.snapshot import PartitionStatus
+from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import (
     VERBS,
@@ -268,6 +270,22 @@ def take_down_question(view: View, command: ProcessCommand, perform_action: Perf
     return confirm_menu(f"{verb} {process_names(command.ids)}?", facts, f"yes, {verb} it", confirm)
 
 
+def _forecast_line(snapshot: ClusterSnapshot, ids: list[int]) -> str:
+    """Say in one line what `kill-broker --dry-run` says."""
+    from kcluster.observe.kill_prediction import predict_kill  # noqa: PLC0415 - rarely needed
+
+    prediction = predict_kill(snapshot, ids)
+    stopped = [partition for partition, _ in prediction.outages]
+    effects = []
+    if prediction.unclean:
+        effects.append(f"{partition_names(prediction.unclean, most=1)} could lose records")
+    if any(partition.topic == OFFSETS_TOPIC for partition in stopped):
+        effects.append("groups could not commit")
+    if others := [partition for partition in stopped if partition.topic != OFFSETS_TOPIC]:
+        effects.append(f"{partition_names(others, most=1)} would take no writes")
+    return "; ".join(effects) or "each partition would go on taking writes"
+
+
 def kill_menu(view: View, partition: PartitionStatus | None, perform_action: PerformAction) -> Menu:
     """Return the menu that kills the selected process. It says if that leads `partition`."""
     ids = [view.selected]
@@ -285,6 +303,7 @@ def kill_menu(view: View, partition: PartitionStatus | None, perform_action: Per
         f"kill {name} with",
         choices,
         digits=view.broker_hotkeys,
+        facts=[_forecast_line(view.snapshot, ids)] if view.snapshot is not None else [],
         at=None,
         again=lambda key: (
             kill_menu(view, partition, perform_action) if _select_broker(view, key) else None

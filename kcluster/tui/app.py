@@ -557,9 +557,9 @@ class Top(App[str]):
         def show_topic(chosen: TopicChosen) -> None:
             state.command = actions.load_test_command_line(view, chosen.topic)
             view.add_command_event(state.command)
-            if chosen.warning:
-                view.add_command_event(chosen.warning)
-                view.show_note(chosen.warning, "warn")
+            if chosen.note:
+                view.add_command_event(chosen.note)
+                view.show_note(chosen.note, "warn")
 
         self._load_thread = LoadRunThread(
             view.name,

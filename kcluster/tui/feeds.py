@@ -138,7 +138,7 @@ class LoadRunThread(threading.Thread):
             topic=TOPIC, duration_s=None, rate=500, size=1000, settle_s=20, retention_bytes=4 << 20
         )  # as in LOAD
         command = shlex.join(["kcluster", *LOAD, "--cluster", cluster])
-        task = LoadTask(plan, command, cluster, waits_for_repair=False, avoids_foreign_topic=True)
+        task = LoadTask(plan, command, cluster, waits_for_repair=False)
         self._worker: Worker[LoadReport] = Worker(
             "load", "kcluster.tools.chaos.load.run.run_load", task
         )

@@ -141,15 +141,15 @@ def test_the_timeout_of_a_repair_limits_the_start_of_a_broker(cluster: Cluster) 
 
 
 @pytest.mark.long
-def test_a_scenario_without_a_fault_warns_or_fails(cluster: Cluster, tmp_path: Path) -> None:
+def test_a_scenario_without_a_fault_fails_by_default(cluster: Cluster, tmp_path: Path) -> None:
     late = tmp_path / "late.toml"
     late.write_text('[[steps]]\nat = "1h"\nrun = "kill-broker 1"')
-    with pytest.warns(UserWarning, match="no fault was triggered"), cluster.chaos(str(late)):
+    with cluster.chaos(str(late), min_faults=0):
         pass
 
     async def without_fault(same: AsyncCluster) -> None:
         with pytest.raises(UsageError, match=r"0 faults triggered .* min_faults is 1") as refused:
-            async with await same.chaos(str(late), min_faults=1) as chaos:
+            async with await same.chaos(str(late)) as chaos:
                 pass
         assert (refused.value.exit_code, chaos.report["verdict"]) == (10, "untested")
 

@@ -169,7 +169,7 @@ def test_a_file_that_is_probably_misread_gets_a_warning(name: str, text: str, sa
 
 
 @pytest.mark.extended
-def test_a_scenario_names_the_cluster_of_the_variable_and_spares_that_of_the_file(monkeypatch):
+def test_a_scenario_spares_the_lasting_cluster_of_the_variable_and_of_the_file(monkeypatch):
     assert run(UP).returncode == 0
     Path("s.toml").write_text(
         'duration = "200ms"\n[load]\nrate = 50\n[[steps]]\nat = "0s"\nrun = "status"'
@@ -178,7 +178,8 @@ def test_a_scenario_names_the_cluster_of_the_variable_and_spares_that_of_the_fil
     done = run("chaos run s.toml --brokers 1", file=f'cluster = "{NAME}"')
     assert ("scenario s.toml" in done.stderr, partitions()) == (True, {})
     monkeypatch.setenv("KCLUSTER_CLUSTER", NAME)
-    assert f"breaks cluster {NAME}" in run("chaos run s.toml").stderr.splitlines()[0]
+    done = run("chaos run s.toml --brokers 1")
+    assert (f"add -c {NAME}" in done.stderr.splitlines()[0], partitions()) == (True, {})
 
 
 def test_variables_never_describe_two_clusters(monkeypatch: pytest.MonkeyPatch) -> None:

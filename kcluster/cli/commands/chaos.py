@@ -38,8 +38,9 @@ def report(
 
     JUnit XML has a failure if the run exited with code 11, the program failed or too few faults
     were triggered, and an error if not everything could be checked. In JSON, the verdict is ok,
-    violated (a guarantee does not hold), lost (as acks=1 allows), incomplete (not everything could
-    be checked) or untested (fewer faults were triggered than --min-faults).
+    violated (a guarantee does not hold), lost (acknowledged records are missing, as Kafka allows),
+    outage (one was longer than --max-outage), incomplete (not everything could be checked) or
+    untested (fewer faults were triggered than --min-faults).
 
     \b
     kcluster chaos report -o html > verdict.html

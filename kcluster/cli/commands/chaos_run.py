@@ -7,23 +7,30 @@ import sys
 import typer
 
 from kcluster.basics.clock import format_time_of_day
-from kcluster.basics.command_hints import runnable
 from kcluster.cli.commands.run import require_executable
 from kcluster.cli.framework import option_defaults, output
-from kcluster.cli.framework.options import Acks, AcksOption, Format, OutputFormat, parse_duration_ms
+from kcluster.cli.framework.options import (
+    Acks,
+    AcksOption,
+    Format,
+    OutputFormat,
+    optional_ms,
+    parse_duration_ms,
+)
 from kcluster.cli.framework.parameters import TYPED, argument, option, value_source
 from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.project_guard import permit_for_command
 from kcluster.cli.framework.signal_handlers import catch_interrupts
 from kcluster.cli.framework.start_options import Brokers, LikeKafka
 from kcluster.cli.reports.verdict import (
+    MaxOutage,
     VerdictFormat,
     VerdictOutput,
     exit_code,
     print_verdict,
     rebuild_command_line,
 )
-from kcluster.errors import EXIT_CHECK_FAILED, UsageError
+from kcluster.errors import EXIT_CHECK_FAILED
 from kcluster.supervisor_client.find import recorded_cluster
 
 
@@ -35,8 +42,8 @@ def run(
     ),
     cluster: str | None = option(
         "-c, --cluster NAME",
-        "Break this cluster, instead of a new one that ends with the command. The key `cluster`"
-        " for all commands in a config file does not count here.",
+        "Break this cluster, instead of a new one that ends with the command. The variable and"
+        " config files count only if they name a temporary cluster.",
         envvar="KCLUSTER_CLUSTER",
     ),
     brokers: Brokers = None,
@@ -47,8 +54,9 @@ def run(
     ),
     seed: int | None = option("--seed SEED", "Make the same choices as a run with this seed."),
     min_faults: int = option(
-        "--min-faults N", "Exit with code 10 if the run triggers fewer faults.", 0, min=0
+        "--min-faults N", "Exit with code 10 if the run triggers fewer faults.", 1, min=0
     ),
+    max_outage: MaxOutage = None,
     acks: AcksOption = Acks.ALL,
     output_format: VerdictOutput = VerdictFormat.TABLE,
 ) -> int:
@@ -57,10 +65,11 @@ def run(
     Meanwhile, a load writes and reads checked records in a topic of its own, as kcluster load does.
     So does your program, if you name one: it finds the cluster in KAFKA_BOOTSTRAP_SERVERS. The run
     ends when the program does. The verdict says first how many faults were triggered until then.
-    Its counts are those of the load: kcluster test-app judges the records of a program. Here, the
-    program only gets warnings, such as for acks=1, which do not change the exit code. They cover
-    producers that use TCP and begin to write during the run, and the keys of about the first 50,000
-    records of each topic. JSON has them as program_warnings.
+    Its counts are those of the load. It also names the acknowledged records that the cluster has
+    lost in any other topic; kcluster test-app judges what a program does with its records. Here,
+    the program only gets warnings, such as for acks=1, which do not change the exit code. They
+    cover producers that use TCP and begin to write during the run, and the keys of about the first
+    50,000 records of each topic. JSON has them as program_warnings.
 
     Nothing may reset the cluster during the run, so tests cannot use the fixture `kcluster` of
     pytest. Such a test calls Cluster.chaos instead.
@@ -69,7 +78,7 @@ def run(
     users, ACLs and quotas.
 
     With --duration, a program that still runs at the end gets SIGTERM, as do its descendants, and
-    SIGKILL 10 s later. Its exit code then does not count.
+    SIGKILL 10 s later. Its result is then unknown, and its exit code does not count.
 
     Each process that is killed, stopped, restarted or paused counts as one fault, as does each
     move of the clock and each injected fault, even if no request triggers it. Commands from other
@@ -77,8 +86,10 @@ def run(
     time in the scenario, because its command has to start. After a silent kill, the interval of its
     step counts from the fencing of the broker.
 
-    The exit code is 11 if a guarantee is violated or an acknowledged record is missing, also where
-    --acks 1 allows that. Otherwise it is that of the program, or 10 if that is 0 and not everything
+    The exit code is 11 if a guarantee is violated, an outage is longer than --max-outage, or an
+    acknowledged record is missing in the load's topic or in one of yours, also where Kafka allows
+    that.
+    Otherwise it is that of the program, or 10 if that is 0 and not everything
     could be checked, fewer than --min-faults were triggered, a step names what does not exist, or
     all steps that ran have failed. The verdict always names the exit code of the program. With -o
     json, junit or html, the output of the program goes to standard error.
@@ -111,6 +122,7 @@ def run(
         shares_stdout=output_format in (VerdictFormat.TABLE, VerdictFormat.WIDE),
         duration_ms=parse_duration_ms(duration) if duration else None,
         min_faults=min_faults,
+        max_outage_ms=optional_ms(max_outage),
         acks=acks.wire_value,
         command=rebuild_command_line(context, seed=seed),
     )
@@ -132,7 +144,7 @@ def run(
     if program:
         output.erase_progress()
     print_verdict(report, output_format)
-    code = exit_code(report)
+    code = exit_code(report.verdict)
     if code == EXIT_CHECK_FAILED:
         return code
     return report.program_exit_code or code
@@ -149,25 +161,14 @@ def is_everyday_cluster_of_file(context: typer.Context) -> bool:
 
 
 def _cluster_to_break(context: typer.Context, cluster: str | None) -> str | None:
-    """Return the name of the cluster to break, or None if the scenario gets a new cluster.
-
-    KCLUSTER_CLUSTER may name the user's everyday cluster, so a user at a terminal is asked first.
-    Raises UsageError if the user declines.
-    """
+    """Return the name of the cluster to break, or None if the scenario gets a new cluster. A
+    scenario can destroy records, so only the command line can name a lasting cluster."""
     if cluster is None or is_everyday_cluster_of_file(context):
         return None
-    source = value_source(context, "cluster")
-    if source == TYPED:
+    if value_source(context, "cluster") == TYPED or recorded_cluster(cluster)[1].is_ephemeral:
         return cluster
-    origin = "a config file" if source == "DEFAULT_MAP" else "KCLUSTER_CLUSTER"
-    output.warning(f"the scenario breaks cluster {cluster}, which {origin} names")
-    is_everyday = source != "DEFAULT_MAP" and not recorded_cluster(cluster)[1].is_ephemeral
-    question = "Its records can be lost. Continue?"
-    if is_everyday and sys.stdin.isatty() and not output.ask_yes_no(question):
-        command = runnable("kcluster chaos run SCENARIO")
-        hint = f"env -u KCLUSTER_CLUSTER {command}, for a cluster of its own"
-        raise UsageError(f"cluster {cluster} was left alone", "", hint)
-    return cluster
+    output.warning(f"the scenario gets a new cluster; to break cluster {cluster}, add -c {cluster}")
+    return None
 
 
 def ls(output_format: OutputFormat = Format.TABLE) -> None:

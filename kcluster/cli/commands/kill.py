@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import typer
-from msgspec.structs import asdict, replace
+from msgspec.structs import asdict
 
 from kcluster.basics.process_ids import COORDINATOR, process_id_for_json
 from kcluster.basics.wording import format_duration
@@ -42,6 +42,7 @@ from kcluster.cli.framework.signal_handlers import catch_interrupts
 from kcluster.cli.framework.traits import traits
 from kcluster.cli.reports.kills import KillPrinter
 from kcluster.cli.reports.verdict import (
+    MaxOutage,
     as_json,
     exit_code,
     rebuild_command_line,
@@ -63,6 +64,8 @@ from kcluster.supervisor_client.find import running_cluster
 
 if TYPE_CHECKING:
     from kcluster.cluster.operations.impact import ImpactWatch
+    from kcluster.observe.topic_impact import TopicImpact
+    from kcluster.supervisor_client.cluster_file import ClusterFile
     from kcluster.tools.chaos.reports.report import LoadReport
 
 app = typer.Typer()
@@ -133,6 +136,12 @@ def kill_broker(
         " If that topic has records of other programs, the check uses kcluster-load."
         " With -o wide, the report has all figures of kcluster load.",
     ),
+    max_outage: MaxOutage = None,
+    dry_run: bool = flag(
+        "--dry-run",
+        "Kill nothing, and print which partitions would take no writes, and which groups could not"
+        " commit.",
+    ),
     seed: int | None = option("--seed SEED", "Make --random choose the same brokers as before."),
     output_format: OutputFormat = Format.TABLE,
 ) -> int:
@@ -140,12 +149,13 @@ def kill_broker(
 
     The command says on standard error who leads the partitions now, and which requests they refuse.
     A killed process stays down until you start it, or until the time of --restart-after has
-    passed. The exit code is 124 when the step that --wait names is not reached in time. It is 11
-    when --check finds lost, duplicated or reordered records, whatever else has failed. It is 10
-    when the check is incomplete, because a broker stays down or is not in sync again in time.
+    passed. The exit code is 124 when the step that --wait names is not reached in time.
 
-    With --check, --times or --wait recovered, the command also lists the topics that had more than
-    an ordinary failover, with the reason. They do not change the exit code.
+    With --check, --times or --wait recovered, the command examines every topic, and lists those
+    that had more than an ordinary failover, with the reason. The exit code is then 11 if one of
+    your topics has lost acknowledged records, an outage was longer than --max-outage, or --check
+    finds lost, duplicated or reordered records, whatever else has failed. It is 10 when the check
+    is incomplete, for example because a broker stays down.
 
     After a silent kill, the broker cannot register again until its session has ended. A restart of
     the coordinator begins that session anew; a restart of the cluster or a restored snapshot ends
@@ -155,6 +165,7 @@ def kill_broker(
 
     \b
     kcluster kill-broker 2
+    kcluster kill-broker 1 2 --dry-run
     kcluster kill-broker --leader-of orders-0 --wait recovered
     kcluster kill-broker --leader-of orders-0 --silent --wait elected
     kcluster kill-broker --random --times 10 --wait recovered --check
@@ -183,9 +194,17 @@ def kill_broker(
         times=times,
         interval_ms=parse_duration_ms(interval),
     )
+    max_outage_ms = optional_ms(max_outage)
+    has_summary = check or times > 1
+    has_impact = has_summary or plan.until == "recovered"
+    if max_outage_ms is not None and not has_impact:
+        what = "--max-outage needs --check, --times or --wait recovered"
+        hint = "kcluster kill-broker 2 --wait recovered --max-outage 5s"
+        raise InvalidInput(what, "only they follow an outage to its end", hint)
     recorded = running_cluster(cluster)
     unnoticed_ms = plan.detection_delay_ms(recorded)
-    has_summary = check or times > 1
+    if dry_run:
+        return _print_forecast(recorded, plan, output_format)
     if has_summary and plan.seed is not None:
         output.note(f"to choose the same brokers again: --seed {plan.seed}")
     with (
@@ -202,7 +221,6 @@ def kill_broker(
             should_stop=is_over,
             before_kill=printer.before_kill,
         )
-        has_impact = has_summary or plan.until == "recovered"
         impact_watch = _watch_impact(connections) if has_impact else None
         report = None
         if check:
@@ -223,9 +241,13 @@ def kill_broker(
         impact = None
         if impact_watch is not None and result.failovers:
             own_topics = [report.load.topic] if report is not None and report.has_begun else []
-            impact = impact_watch.examine(own_topics=own_topics)
+            impact = impact_watch.examine(own_topics, max_outage_ms)
         if report is not None:
-            report = store_report(replace(report, other_topics=impact), cluster, command)
+            from kcluster.tools.chaos.reports.report import with_impact
+
+            report = store_report(
+                with_impact(report, impact) if impact else report, cluster, command
+            )
         printer.print_report(result, report, impact)
     if result.ahead is not None:
         display(output_format, None, **asdict(result.ahead))
@@ -233,11 +255,25 @@ def kill_broker(
         fields = _result_json(plan, result, report, recorded.first_id)
         if has_impact:
             fields["other_topics"] = impact
+            fields["verdict"] = checked.verdict if (checked := report or impact) else None
         display(output_format, None, **fields)
     victims = [id for failover in result.failovers for id in failover.victims]
     if any(id != COORDINATOR for id in victims) and not result.error and plan.signal == "KILL":
         _note_kafka_failover_time(plan, unnoticed_ms)
-    return _exit_code(result, report)
+    return _exit_code(result, report or impact)
+
+
+def _print_forecast(recorded: ClusterFile, plan: KillPlan, output_format: Format) -> int:
+    from kcluster.cli.reports.kill_forecast import print_forecast
+    from kcluster.cluster.operations.kill_dry_run import forecast_kill
+
+    with ProcessConnections.for_cluster(recorded.name) as connections:
+        ids, forecast = forecast_kill(connections, plan, recorded.first_id)
+    if plan.seed is not None:
+        output.note(f"to choose the same brokers again: --seed {plan.seed}")
+    print_text = partial(print_forecast, ids, forecast, is_wide=output_format is Format.WIDE)
+    display(output_format, print_text, **asdict(forecast))
+    return 0
 
 
 def _watch_impact(connections: ProcessConnections) -> ImpactWatch:
@@ -258,10 +294,10 @@ def _note_kafka_failover_time(plan: KillPlan, session_ms: int) -> None:
         )
 
 
-def _exit_code(result: KillResult, report: LoadReport | None) -> int:
+def _exit_code(result: KillResult, checked: LoadReport | TopicImpact | None) -> int:
     """Return the exit code of the run, or raise its error. Lost records take precedence over other
     errors."""
-    check_code = 0 if report is None else exit_code(report)
+    check_code = 0 if checked is None else exit_code(checked.verdict)
     has_failed_check = check_code == EXIT_CHECK_FAILED
     if result.error is not None:
         if not has_failed_check:

@@ -17,7 +17,7 @@ from kcluster.cli.framework.options import (
     ClusterName,
     parse_duration_ms,
 )
-from kcluster.cli.framework.parameters import flag, option
+from kcluster.cli.framework.parameters import flag, option, value_source
 from kcluster.cli.framework.signal_handlers import catch_interrupts
 from kcluster.cli.reports.verdict import (
     VerdictFormat,
@@ -46,7 +46,10 @@ half second."""
 def load(
     context: typer.Context,
     topic: str = option(
-        "-t, --topic NAME", "Topic to write to; created if it does not exist.", "load"
+        "-t, --topic NAME",
+        "Topic to write to; created if it does not exist. If the default has records of another"
+        " program, the load uses kcluster-load.",
+        "load",
     ),
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
@@ -155,12 +158,14 @@ def load(
         name = "--share" if share else "--group"
         raise InvalidInput(f"{name} needs readers", "--readers is 0", "--readers 2")
     brokers = connection_options.broker_target(cluster, bootstrap)
-    task = LoadTask(plan, rebuild_command_line(context), cluster, bootstrap, brokers)
+    is_chosen = value_source(context, "topic") != "DEFAULT"
+    command = rebuild_command_line(context)
+    task = LoadTask(plan, command, cluster, bootstrap, brokers, is_topic_chosen=is_chosen)
     printer = _ProgressPrinter(as_json=progress and is_json, has_transactions=transactions)
     with wait_reasons.explain_waits(cluster if bootstrap is None else None):
         report = run_load(task, printer.print, catch_interrupts)
     print_verdict(report, output_format)
-    return exit_code(report)
+    return exit_code(report.verdict)
 
 
 class _ProgressPrinter:
@@ -181,8 +186,8 @@ class _ProgressPrinter:
         if isinstance(progress, str):
             output.note(progress)
         elif isinstance(progress, TopicChosen):
-            if progress.warning:
-                output.warning(progress.warning)
+            if progress.note:
+                output.note(progress.note)
         elif isinstance(progress, WritingEnded):
             output.erase_progress()
             output.note(self._format_progress(progress.figures, progress.figures.acknowledged, 0.0))

@@ -111,6 +111,10 @@ OPTIONS: Final[dict[str, str]] = {
     ),
     # topics and groups
     **dict.fromkeys(("topic --config", "topic --topic-config", "topic --set"), Exact("-X")),
+    **dict.fromkeys(
+        ("topic alter --replication-factor", "topic alter --replicas", "topic alter -r"),
+        Advice("kcluster reassign TOPIC --replicas N changes the replication factor"),
+    ),
     "--replication-factor": Exact("--replicas"), "load --replicas": Exact("-r"),
     "load --replication-factor": Exact("-r"), "bench --replicas": Exact("-r"),
     "bench --replication-factor": Exact("-r"),

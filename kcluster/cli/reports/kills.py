@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from msgspec.structs import replace
-
 from kcluster.basics.wording import duration_text, pluralize
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import Format
@@ -47,6 +45,8 @@ class KillPrinter:
         self._format = output_format
         self._has_check = has_check
         self._has_summary = has_check or plan.times > 1
+        has_report = self._has_summary or plan.until == "recovered"
+        self._has_isrs = output_format is Format.WIDE or not has_report
         self._connections = connections
         self._notes: ProcessChangeNotes | None = None
         self._kills = 0
@@ -57,7 +57,7 @@ class KillPrinter:
 
     def before_kill(self) -> None:
         if self._notes is None:
-            self._notes = ProcessChangeNotes(self._connections)
+            self._notes = ProcessChangeNotes(self._connections, has_isrs=self._has_isrs)
         else:
             self._notes.begin_change()
 
@@ -87,12 +87,13 @@ class KillPrinter:
         """Print the verdict, what the kills have done to the cluster, and the details."""
         if self._format is Format.JSON:
             return
+        is_wide = self._format is Format.WIDE
         if report is None:
             if self._has_summary and result.failovers:
                 self._print_count(result)
                 _print_stage_times(result)
             if impact is not None:
-                print_impact(impact, has_own_topic=False)
+                print_impact(impact, has_own_topic=False, is_wide=is_wide)
             if self._has_summary or result.error is None:
                 self._print_cluster(result)
             return
@@ -104,14 +105,14 @@ class KillPrinter:
         verdict = kill_verdict(report, self._count_kills(result), result.failure)
         output.print_marked_line(mark, verdict)
         if impact is not None:
-            print_impact(impact, has_own_topic=report.has_begun)
+            print_impact(impact, has_own_topic=report.has_begun, is_wide=is_wide)
         self._print_cluster(result)
         if not report.has_begun:
             return
-        if self._format is Format.WIDE:
+        if is_wide:
             self._print_count(result)
             _print_stage_times(result)
-            print_text_report(replace(report, other_topics=None))
+            print_text_report(report, is_wide=True, has_impact=False)
         else:
             if len(result.failovers) > 1:
                 _print_stage_times(result)

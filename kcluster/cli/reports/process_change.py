@@ -37,7 +37,9 @@ EVENTS_MAX: Final = 2_000
 class ProcessChangeNotes:
     """Create this before the command is sent. With --quiet, it sends no request."""
 
-    def __init__(self, connections: ProcessConnections) -> None:
+    def __init__(self, connections: ProcessConnections, *, has_isrs: bool = True) -> None:
+        """`has_isrs` says whether the notes list the changes of ISRs."""
+        self._has_isrs = has_isrs
         self._connections = connections
         self._first_ms = clock.wall_ms()
         self.begin_change()
@@ -63,7 +65,8 @@ class ProcessChangeNotes:
             return []
         clock.sleep(JOURNAL_S)
         lines = [
-            *change_texts.describe_change(before, after, self._elected_ms(before, ids)),
+            *change_texts.describe_new_leaders(before, after, self._elected_ms(before, ids)),
+            *(change_texts.describe_isr_changes(before, after) if self._has_isrs else ()),
             *change_texts.describe_catching_up(after, ids),
         ]
         self._before = after

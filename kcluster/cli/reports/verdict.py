@@ -15,6 +15,7 @@ from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY
 
 if TYPE_CHECKING:
     from kcluster.observe.topic_impact import TopicImpact
+    from kcluster.tools.chaos.load.status_files import LoadVerdict
     from kcluster.tools.chaos.reports.report import LoadReport
 
 
@@ -30,6 +31,14 @@ VerdictOutput = Annotated[
     VerdictFormat,
     shared_option(
         "-o, --output", "Output format: text, JSON, JUnit XML, or a page with a timeline."
+    ),
+]
+
+MaxOutage = Annotated[
+    str | None,
+    shared_option(
+        "--max-outage TIME",
+        "Exit with code 11 if a partition in the report takes no writes for longer than this.",
     ),
 ]
 
@@ -91,7 +100,7 @@ def print_verdict(report: LoadReport, output_format: VerdictFormat) -> None:
 
             output.print_document(html_page.render_html(report))
         case _:
-            print_text_report(report)
+            print_text_report(report, is_wide=output_format is VerdictFormat.WIDE)
 
 
 def as_json(report: LoadReport) -> dict[str, object]:
@@ -100,29 +109,31 @@ def as_json(report: LoadReport) -> dict[str, object]:
     return wording.as_json(report)
 
 
-def exit_code(report: LoadReport) -> int:
-    if report.verdict in ("incomplete", "untested"):
+def exit_code(verdict: LoadVerdict) -> int:
+    if verdict in ("incomplete", "untested"):
         return EXIT_UNHEALTHY
-    return 0 if report.verdict == "ok" else EXIT_CHECK_FAILED
+    return 0 if verdict == "ok" else EXIT_CHECK_FAILED
 
 
-def print_text_report(report: LoadReport) -> None:
+def print_text_report(
+    report: LoadReport, *, is_wide: bool = False, has_impact: bool = True
+) -> None:
     from kcluster.tools.chaos.reports import wording
 
     _print_figures(report)
-    if report.other_topics is not None:
-        print_impact(report.other_topics, has_own_topic=True)
+    if report.other_topics is not None and has_impact:
+        print_impact(report.other_topics, has_own_topic=True, is_wide=is_wide)
     print_findings(report)
     output.print_line(f"{wording.replicas_read_note(report)}; {wording.verdict_sentence(report)}")
 
 
-def print_impact(impact: TopicImpact, *, has_own_topic: bool) -> None:
+def print_impact(impact: TopicImpact, *, has_own_topic: bool, is_wide: bool) -> None:
     """Print what has happened to the topics that the run has not written to."""
-    from kcluster.observe.topic_impact import describe_impact
+    from kcluster.observe.impact_texts import describe_impact
 
-    for line in describe_impact(impact, has_own_topic=has_own_topic):
-        if line.is_warning:
-            output.print_marked_line("warning", line.text)
+    for line in describe_impact(impact, has_own_topic=has_own_topic, is_wide=is_wide):
+        if line.mark:
+            output.print_marked_line(line.mark, line.text)
         else:
             output.print_line(line.text)
 
@@ -179,8 +190,8 @@ def print_findings(report: LoadReport) -> None:
     for error, count in sorted(report.errors.items()):
         output.print_line(f"failed with {error}: {count:,}")
     output.print_line(
-        f"lost {report.lost:,}  duplicated {report.duplicated:,}  reordered {report.reordered:,}"
-        f"  diverged {report.diverged:,}"
+        f"{wording.counts_prefix(report)}lost {report.lost:,}  duplicated {report.duplicated:,}"
+        f"  reordered {report.reordered:,}  diverged {report.diverged:,}"
         + (f"  expired {report.expired:,}" if report.expired else "")
     )
     if scope := wording.counts_scope_note(report):

@@ -5,9 +5,12 @@ state before the first fault --> faults --> state, and the journal since then --
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Container, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
+
+from msgspec.structs import replace
 
 from kcluster.basics import clock
 from kcluster.cluster.process_connections import ProcessConnections
@@ -20,12 +23,20 @@ from kcluster.observe.event_traces import is_kind
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.observe.timeline.partitions import PartitionOutage
 from kcluster.observe.timeline.timeline import Timeline
-from kcluster.observe.topic_impact import ReportedOutage, TopicImpact, explain_outage, find_losses
+from kcluster.observe.topic_impact import (
+    ReportedOutage,
+    TopicImpact,
+    TopicSetting,
+    explain_outage,
+    find_losses,
+)
 from kcluster.processes.datadir.journal import events_after, last_events
 from kcluster.wire.bus.events import ClusterEvent
 
 SETTLE_S: Final = 1.0
 """How long the report waits for the last events, and for a failover that is under way."""
+OUTCOME_S: Final = 10.0
+"""How long it waits for the outcome of a possible loss, if all processes run."""
 POLL_S: Final = 0.05
 
 NO_METADATA: Final = "no process that has the metadata responded"
@@ -55,64 +66,70 @@ class ImpactWatch:
         except (UsageError, OSError) as error:
             self._error = _describe_error(error)
 
-    def examine(self, own_topics: Container[str] = ()) -> TopicImpact:
+    def examine(
+        self, own_topics: Container[str] = (), max_outage_ms: int | None = None
+    ) -> TopicImpact:
         """Return what has happened to all topics but these since the watch was created."""
-        before = self._before
-        if before is None or before.image is None:
-            return TopicImpact(unknown=self._error)
-        deadline_s = clock.monotonic() + SETTLE_S
+        impact = TopicImpact(unknown=self._error, are_losses_known=False)
+        begun_s = clock.monotonic()
         try:
-            while True:
-                impact, is_settled = self._examine_now(before, own_topics)
-                if is_settled or clock.monotonic() > deadline_s:
-                    return impact
+            while self._before is not None and self._before.image is not None:
+                impact, wait_s = self._examine_now(self._before, own_topics)
+                if clock.monotonic() >= begun_s + wait_s:
+                    break
                 clock.sleep(POLL_S)
         except (UsageError, OSError) as error:
-            return TopicImpact(unknown=_describe_error(error))
+            impact = TopicImpact(unknown=_describe_error(error), are_losses_known=False)
+        return replace(impact, max_outage_ms=max_outage_ms)
 
-    def _examine_now(self, before: _State, own_topics: Container[str]) -> tuple[TopicImpact, bool]:
-        """Return the impact so far, and whether it is pointless to wait for more events."""
+    def _examine_now(self, before: _State, own_topics: Container[str]) -> tuple[TopicImpact, float]:
+        """Return the impact so far, and for how many seconds more events are worth waiting for."""
         after = self._read_state(last_image=before.image)
         end_ns = clock.monotonic_ns()
         events = events_after(self._logs, self._last_seq)
         image = after.image
         assert image is not None
-        defaults = Settings(after.settings | image.config_overrides(BROKER_RESOURCE, ""))
-
-        def setting_of(topic: str, name: str) -> str:
-            return defaults.topic_value(name, image.config_overrides(TOPIC_RESOURCE, topic))
-
-        all_losses = find_losses(events, after.snapshot, self._begin_ms, setting_of)
-        losses = [loss for loss in all_losses if loss.topic not in own_topics]
+        setting_of = topic_settings(after.settings, image)
         timeline = Timeline()
         timeline.begin_with(before.snapshot, self._begin_ns, self._last_seq)
         timeline.apply(events)
+        all_losses = find_losses(timeline, after.snapshot, self._begin_ms, setting_of)
+        losses = [loss for loss in all_losses if loss.topic not in own_topics]
+        processes = [after.snapshot.coordinator.state, *(it.state for it in after.snapshot.brokers)]
+        will_be_known = set(processes) <= {"running", "starting"} and not timeline.gaps
+        wait_s = OUTCOME_S if will_be_known and not all(it.is_certain for it in losses) else 0.0
         partitions = after.snapshot.partitions
         # The metadata of `before` proves nothing about the events since then. But without a running
         # process, no event can be under way either.
         is_consistent = image is before.image or timeline.partitions.agrees_with(partitions)
         if timeline.gaps or not is_consistent:
-            return TopicImpact(losses=losses, unknown=MISSING_EVENTS), bool(timeline.gaps)
+            impact = TopicImpact(losses=losses, unknown=MISSING_EVENTS)
+            return impact, 0.0 if timeline.gaps else max(wait_s, SETTLE_S)
 
         examined = (partition for partition in partitions if partition.topic not in own_topics)
         others = timeline.partitions.outages(examined, end_ns)
         outages = [outage for outage in others if not outage.is_ordinary_failover]
         failovers_ms = [outage.duration_ms for outage in others if outage.is_ordinary_failover]
         has_faults = bool(before.snapshot.faults or timeline.faults.intervals)
+        counts = Counter(partition.topic for partition in partitions)
         reported = []
         for outage in outages:
             reason, prevention = explain_outage(outage, after.snapshot, setting_of)
             # A fault can take out a further replica as well, without an event that shows it.
-            reported.append(self._report(outage, reason, "" if has_faults else prevention))
+            prevention = "" if has_faults else prevention
+            reported.append(
+                self._report(outage, reason, prevention, counts[outage.partition.topic])
+            )
         limits = _describe_limits(events, own_topics, has_faults=has_faults)
-        is_settled = not any(outage.awaits_failover and not outage.is_over for outage in outages)
+        if any(outage.awaits_failover and not outage.is_over for outage in outages):
+            wait_s = max(wait_s, SETTLE_S)
         impact = TopicImpact(
             outages=reported,
             losses=losses,
             longest_failover_ms=round(max(failovers_ms, default=0)),
             limits=limits,
         )
-        return impact, is_settled
+        return impact, wait_s
 
     def _read_state(self, last_image: ClusterImage | None = None) -> _State:
         """`last_image` is used if no process has the metadata."""
@@ -121,7 +138,9 @@ class ImpactWatch:
         image = request_metadata_image(self._connections.bus_client, states) or last_image
         return _State(build_snapshot(description, image, reports={}), image, description.options)
 
-    def _report(self, outage: PartitionOutage, reason: str, prevention: str) -> ReportedOutage:
+    def _report(
+        self, outage: PartitionOutage, reason: str, prevention: str, topic_partitions: int
+    ) -> ReportedOutage:
         return ReportedOutage(
             topic=outage.partition.topic,
             partition=outage.partition.partition,
@@ -133,7 +152,18 @@ class ImpactWatch:
             is_over=outage.is_over,
             reason=reason,
             prevention=prevention,
+            topic_partitions=topic_partitions,
         )
+
+
+def topic_settings(options: dict[str, str], image: ClusterImage) -> TopicSetting:
+    """`options` are the settings with which the cluster was started."""
+    defaults = Settings(options | image.config_overrides(BROKER_RESOURCE, ""))
+
+    def setting_of(topic: str, name: str) -> str:
+        return defaults.topic_value(name, image.config_overrides(TOPIC_RESOURCE, topic))
+
+    return setting_of
 
 
 def _describe_limits(

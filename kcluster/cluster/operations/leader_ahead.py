@@ -11,6 +11,7 @@ them. With acks=all it would have waited for the followers.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 from signal import SIGKILL
 from typing import Final
 
@@ -18,12 +19,12 @@ import msgspec
 
 from kcluster.basics import clock
 from kcluster.basics.partitions import TopicPartition
-from kcluster.basics.wording import broker_names, pluralize
+from kcluster.basics.wording import broker_names, join_with_and, pluralize
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.process_lookup import PartitionName, find_partition, leader_of
-from kcluster.core.traces import BecameLeader, IsrExpanded, LogRecovered, Truncated
+from kcluster.core.traces import BecameLeader, IsrExpanded, LogRecovered, TopicDeleted, Truncated
 from kcluster.errors import Unhealthy
-from kcluster.observe.event_traces import trace_of
+from kcluster.observe.event_traces import is_kind, trace_of
 from kcluster.supervisor_client.find import connect, recorded_cluster
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
@@ -53,9 +54,11 @@ class LeaderAheadResult(msgspec.Struct, kw_only=True):
     log_end_offset: int = -1
     """The log end offset of the next leader when it began to lead."""
     lost: int = -1
-    """The number of records that the old leader truncated after its restart."""
+    """The number of records that the old leader truncated after its restart, in all partitions."""
     recovered_end_offset: int = -1
     """Where the log of the old leader ended when it started again."""
+    lost_by_partition: dict[str, int] = {}
+    """The parts of `lost`, without the partitions that have lost nothing."""
 
     @property
     def report_lines(self) -> list[str]:
@@ -68,7 +71,11 @@ class LeaderAheadResult(msgspec.Struct, kw_only=True):
             texts.append(f"broker {self.leader} leads now; its log ended at {self.log_end_offset}")
         if self.lost > 0:
             records = pluralize(self.lost, "record")
-            texts.append(f"{killed} is back, and has truncated {records} that only it had")
+            text = f"{killed} is back, and has truncated {records} that only it had"
+            if self.lost_by_partition.keys() - {str(tp)}:
+                parts = (f"{count:,} in {name}" for name, count in self.lost_by_partition.items())
+                text += f": {join_with_and(parts)}"
+            texts.append(text)
             texts.append(
                 "with acks=1 they were acknowledged before the kill, and are lost; with"
                 " acks=all they were not acknowledged"
@@ -124,37 +131,69 @@ def kill_leader_ahead_of_isr(
             topic=tp.topic, partition=tp.partition, killed=leader, paused=followers
         )
         on_step(result)
-        for event in _partition_events(events, tp, deadline):
-            if _apply_event(result, event, state.leader_epoch):
+        # The broker's pushes were dropped, so each partition that it led may lose records.
+        logs = {
+            TopicPartition(topic.name, index): _LedLog(other.leader_epoch)
+            for topic in image.topics.values()
+            for index, other in topic.partitions.items()
+            if other.leader == leader and len(set(running).intersection(other.isr)) > 1
+        }
+        awaited = set(logs)
+        for event in _events_until(events, deadline):
+            event_tp = TopicPartition(event.topic, event.partition)
+            if event_tp in awaited and _apply_event(logs[event_tp], event, leader):
+                if event_tp == tp:
+                    result.leader = logs[tp].leader
+                    result.log_end_offset = logs[tp].log_end_offset
+                    result.recovered_end_offset = logs[tp].recovered_end_offset
+                    on_step(result)
+                if logs[event_tp].lost >= 0:
+                    awaited.remove(event_tp)
+            elif is_kind(event, TopicDeleted):
+                awaited = {other for other in awaited if other.topic != event.topic}
+            if not awaited:
+                lost = {str(it): log.lost for it, log in sorted(logs.items()) if log.lost > 0}
+                result.lost_by_partition = lost
+                result.lost = sum(lost.values())
                 on_step(result)
-            if result.lost >= 0:
                 break
         return result
 
 
-def _partition_events(
-    events: Iterator[list[ClusterEvent]], tp: TopicPartition, deadline: float
-) -> Iterator[ClusterEvent]:
+@dataclass(slots=True)
+class _LedLog:
+    """A partition that the killed broker led. The fields are as in `LeaderAheadResult`."""
+
+    epoch_before: int
+    leader: int = -1
+    log_end_offset: int = -1
+    recovered_end_offset: int = -1
+    lost: int = -1
+
+
+def _events_until(events: Iterator[list[ClusterEvent]], deadline: float) -> Iterator[ClusterEvent]:
     for batch in events:
-        yield from (event for event in batch if (event.topic, event.partition) == tp)
+        yield from batch
         if clock.monotonic() > deadline:
             return
 
 
-def _apply_event(result: LeaderAheadResult, event: ClusterEvent, epoch_before: int) -> bool:
-    """Update the result from this event, and return whether the event is a step to report."""
+def _apply_event(log: _LedLog, event: ClusterEvent, killed: int) -> bool:
+    """Update the log from this event, and return whether the event is a step to report."""
     match trace := trace_of(event):
-        case BecameLeader() if result.leader < 0 and trace.leader_epoch > epoch_before:
-            result.leader = event.process
-            result.log_end_offset = trace.log_end_offset
-        case Truncated() if event.process == result.killed:
-            result.lost = trace.from_offset - trace.to_offset
-        case LogRecovered() if event.process == result.killed:
-            result.recovered_end_offset = trace.log_end_offset
+        case BecameLeader() if log.leader < 0 and trace.leader_epoch > log.epoch_before:
+            log.leader = event.process
+            log.log_end_offset = trace.log_end_offset
+            if log.leader == killed:
+                log.lost = 0
+        case Truncated() if event.process == killed:
+            log.lost = trace.from_offset - trace.to_offset
+        case LogRecovered() if event.process == killed:
+            log.recovered_end_offset = trace.log_end_offset
             return False
-        case IsrExpanded() if result.leader >= 0 and result.killed in trace.isr:
+        case IsrExpanded() if log.leader >= 0 and killed in trace.isr:
             # Another process reports this, so it may arrive before the truncation.
-            result.lost = max(0, result.recovered_end_offset - result.log_end_offset)
+            log.lost = max(0, log.recovered_end_offset - log.log_end_offset)
         case _:
             return False
     return True

@@ -277,9 +277,10 @@ class Replica(msgspec.Struct, eq=False):
         Returns whether anything was removed. If not, the leader's response contradicts this log."""
         log = self.log
         before = log.log_end_offset
+        start = log.log_start_offset
         target = self.truncation_offset(entry)
         # The logs differ if the leader's log starts within this log and they share no epoch.
-        starts_within = log.log_start_offset <= target < before
+        starts_within = start <= target < before
         has_diverged = entry.epoch >= 0 or (starts_within and not entry.copy_cause)
         if entry.epoch < 0:
             log.truncate_fully(turn, target, producers, removed_end=entry.removed_end)
@@ -288,9 +289,9 @@ class Replica(msgspec.Struct, eq=False):
         else:
             return False
         if has_diverged:
-            turn.trace(traces.Truncated(*self.tp, before, log.log_end_offset))
+            turn.trace(traces.Truncated(*self.tp, before, log.log_end_offset, start))
         elif before or target:
-            turn.trace(traces.LogReset(*self.tp, before, target, entry.copy_cause))
+            turn.trace(traces.LogReset(*self.tp, before, target, entry.copy_cause, start))
         # INV-5 is about leaders: a follower's high watermark may fall, but not below the log start
         # (KAFKA-9491).
         bounded = min(max(log.high_watermark, log.log_start_offset), log.log_end_offset)

@@ -420,7 +420,7 @@ class _Diagnosis:
                 kind=Kind.TOO_FEW_REPLICAS,
                 text=f"{pluralize(len(small), 'partition')} with fewer replicas than {MIN_ISR}",
                 needs_user=True,
-                user_task=f"lower {MIN_ISR} of {topics} or add replicas",
+                user_task=f"add replicas to {topics}, or lower {MIN_ISR} and risk a loss",
             )
 
     def find_stalls(self, causes: Sequence[Problem]) -> Iterator[Problem]:

@@ -8,7 +8,7 @@ from typing import assert_never
 import msgspec
 
 from kcluster.basics.command_hints import command_with_name, runnable
-from kcluster.basics.wording import join_with_and, printable
+from kcluster.basics.wording import join_with_and, pluralize, printable
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.observe.diagnosis.availability import (
     describe_availability,
@@ -130,8 +130,8 @@ def describe_silent_brokers(snapshot: ClusterSnapshot) -> Iterator[tuple[int, st
 def describe_possible_loss(
     snapshot: ClusterSnapshot, since_ms: int = 0
 ) -> Iterator[tuple[str, str]]:
-    """Yield one warning and its command line if partitions may have lost acknowledged records
-    after the wall clock time `since_ms`."""
+    """Yield a warning and its command line if partitions have lost acknowledged records, or may
+    have, after the wall clock time `since_ms`."""
     if (losses := snapshot.possible_losses) is None:
         lossy = [p for p in snapshot.partitions if p.may_lack_records]
         end = ""
@@ -140,10 +140,17 @@ def describe_possible_loss(
             p for p in snapshot.partitions if losses.get(p.topic, {}).get(p.partition, 0) > since_ms
         ]
         end = " (shown until the cluster stops)"
-    if lossy:
-        first = min(lossy, key=lambda partition: partition.topic in INTERNAL_TOPICS)
-        text = f"acknowledged records may be lost in {partition_names(lossy)}{end}"
-        yield text, command_with_name("why", str(first.tp), f" -c {snapshot.name}")
+    counts = {p.tp: snapshot.lost_records.get(p.topic, {}).get(p.partition, 0) for p in lossy}
+    total = sum(counts.values())
+    certain = f"{pluralize(total, 'acknowledged record')} {'is' if total == 1 else 'are'} lost"
+    for what, partitions in (
+        (certain, [partition for partition in lossy if counts[partition.tp]]),
+        ("acknowledged records may be lost", [p for p in lossy if not counts[p.tp]]),
+    ):
+        if partitions:
+            first = min(partitions, key=lambda partition: partition.topic in INTERNAL_TOPICS)
+            text = f"{what} in {partition_names(partitions)}{end}"
+            yield text, command_with_name("why", str(first.tp), f" -c {snapshot.name}")
 
 
 def describe_warnings(snapshot: ClusterSnapshot) -> Iterator[tuple[str, str]]:

@@ -54,13 +54,16 @@ def read_replica(data_dir: Path, tp: TopicPartition) -> ReplicaState | None:
     if not segments:
         return None
     log_start_offset, _ = segments[0]
+    base_offset, size = segments[-1]
+    directory = data_dir / str(tp)
+    changed_ns = (directory / file_name(base_offset, LOG)).stat().st_mtime_ns
     return ReplicaState(
         topic=tp.topic,
         partition=tp.partition,
         role="follower",
         leader_epoch=-1,
         log_start_offset=log_start_offset,
-        log_end_offset=_read_end_offset(data_dir / str(tp), *segments[-1]),
+        log_end_offset=_read_end_offset(directory, base_offset, size, changed_ns),
         high_watermark=log_start_offset,
         size_bytes=sum(size for _, size in segments),
         segments=segments,
@@ -68,10 +71,11 @@ def read_replica(data_dir: Path, tp: TopicPartition) -> ReplicaState | None:
 
 
 @functools.lru_cache(maxsize=64)
-def _read_end_offset(directory: Path, base_offset: int, size: int) -> int:
+def _read_end_offset(directory: Path, base_offset: int, size: int, _changed_ns: int) -> int:
     """Return the offset after the last whole batch in the first `size` bytes of a segment.
 
-    Reading begins at the last entry of the segment's index, unless no batch is there."""
+    Reading begins at the last entry of the segment's index, unless no batch is there.
+    `_changed_ns` tells the cache when other records have the same size."""
     files = ReadOnlyFiles(directory)
     index = file_name(base_offset, INDEX)
     positions = [0]

@@ -396,7 +396,8 @@ class OutageTimeline:
                     causes.append((outage, trace.before))
                     outage.add(event)
                     if trace.leader == NO_LEADER:
-                        outage.without_leader.begin(tp, self._partitions.leaderless_since_ns(tp))
+                        served_ns, _ = self._partitions.last_service(tp)
+                        outage.without_leader.begin(tp, served_ns)
                 for outage in self.recent if trace.leader != NO_LEADER else ():
                     if outage.without_leader.end(tp, at_ns):
                         for victim in outage.victims.values():  # It may have been hit again.

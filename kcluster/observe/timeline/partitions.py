@@ -11,15 +11,17 @@ import itertools
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Final, Literal, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeAlias
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core import traces as t
 from kcluster.observe.event_traces import EventTrace
-from kcluster.observe.snapshot import PartitionStatus
 from kcluster.observe.timeline.processes import ProcessTimeline
 from kcluster.observe.write_obstacles import ImpairedBrokers, Obstacle, find_obstacle
+
+if TYPE_CHECKING:  # The supervisor uses this module, and builds no snapshots.
+    from kcluster.observe.snapshot import PartitionStatus
 
 OutageState: TypeAlias = Literal["no_leader", "below_min_isr", "dead_isr_member"]
 """Why a partition takes no writes. A leader that serves nobody counts as no leader."""
@@ -176,17 +178,18 @@ class PartitionTimeline:
                 return False
         return True
 
-    def leaderless_since_ns(self, tp: TopicPartition) -> int:
-        """Return since when no leader has served a partition whose last change left it without
-        one. The controller learns of a death only after the session timeout, or its own restart."""
-        since_ns = self._states[tp][-1].begin_ns
+    def last_service(self, tp: TopicPartition) -> tuple[int, set[int]]:
+        """Return until when a leader had served the partition before its last change, and the ISR
+        at that time. The controller learns of a death only after the session timeout, or after its
+        own restart."""
+        until_ns = self._states[tp][-1].begin_ns
         for state in reversed(self._states[tp]):
             if state.leader is not None and state.leader != NO_LEADER:
-                absent_ns = self._processes.absent_since_ns(state.leader, since_ns)
+                absent_ns = self._processes.absent_since_ns(state.leader, until_ns)
                 if absent_ns > state.begin_ns:
-                    return absent_ns
-            since_ns = state.begin_ns or since_ns
-        return since_ns
+                    return absent_ns, set(state.isr or ())
+            until_ns = state.begin_ns or until_ns
+        return until_ns, set(self._states[tp][0].isr or ())
 
     def outages(self, partitions: Iterable[PartitionStatus], end_ns: int) -> list[PartitionOutage]:
         """Return all outages of partitions that agree with the timeline, also ordinary failovers.
@@ -237,12 +240,13 @@ def _changes(
                 brokers = item
         if state is not None:
             cause = state.cause if state.begin_ns == at_ns else ""
-            yield _Change(at_ns, _condition(partition, state, brokers), cause)
+            yield _Change(at_ns, find_condition(partition, state, brokers), cause)
 
 
-def _condition(
+def find_condition(
     partition: PartitionStatus, state: LeaderAndIsr, brokers: ImpairedBrokers
 ) -> Condition | None:
+    """Return what keeps the partition from taking writes in this state, or None."""
     leader = partition.leader if state.leader is None else state.leader
     isr = partition.isr if state.isr is None else state.isr
     obstacle = find_obstacle(leader, isr, partition.capped_min_isr, brokers)

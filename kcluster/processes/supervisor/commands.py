@@ -175,6 +175,7 @@ class CommandHandler:
                     delayed_until_ms=supervisor.faults.delayed_until_ms.get(id, 0),
                 )
             )
+        possible_losses, lost_records = supervisor.recorder.describe_losses()
         return c.Description(
             name=cluster.name,
             directory=str(supervisor.workdir.directory),
@@ -194,7 +195,8 @@ class CommandHandler:
             registry=supervisor.registry.status() if supervisor.registry is not None else None,
             packages=self.installation.changes,
             broker_session_ms=cluster.broker_session_ms,
-            possible_losses=supervisor.recorder.possible_losses,
+            possible_losses=possible_losses,
+            lost_records=lost_records,
         )
 
     # --- commands -------------------------------------------------------------------------

@@ -8,11 +8,18 @@ are known if the process had a `FaultyDisk`; otherwise nothing is lost.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 from random import Random
 from typing import Final
 
 from kcluster.basics.entry_names import Entry
+from kcluster.basics.partitions import TopicPartition, parse_partition_name
+from kcluster.core.log.checkpoints import LOG_STARTS, parse_offsets
+from kcluster.core.log.segment import LOG, file_name
+from kcluster.errors import CorruptLogError
+from kcluster.observe.event_traces import LogAtPowerLoss
+from kcluster.observe.files.stored_replicas import read_replica
 from kcluster.processes.servers.shutdown_marker import BOOT_ID_FILE
 from kcluster.supervisor_client.entries import own_entries
 from kcluster.world.disk import TEMPORARY
@@ -23,6 +30,28 @@ PAGE_BYTES: Final = 4096
 
 LOST_BYTES_MAX: Final = 16 << 20
 """The most that a .log file loses. Operating systems do not let older data wait for its sync."""
+
+
+def read_logs(data_dir: Path) -> dict[TopicPartition, LogAtPowerLoss]:
+    """Read the offsets of each log of a dead broker. Call this before `damage_unsynced_files`."""
+    starts: dict[TopicPartition, int] = {}
+    with suppress(OSError, CorruptLogError):
+        starts = parse_offsets((data_dir / LOG_STARTS).read_bytes())
+    synced_sizes = SyncedSizes(data_dir)
+    logs = {}
+    for directory in own_entries(data_dir, Entry.ANY_PARTITION):
+        tp = parse_partition_name(directory.name)
+        with suppress(OSError, CorruptLogError):
+            if tp is not None and (replica := read_replica(data_dir, tp)) is not None:
+                logs[tp] = LogAtPowerLoss(
+                    log_start_offset=max(replica.log_start_offset, starts.get(tp, 0)),
+                    log_end_offset=replica.log_end_offset,
+                    is_damaged=any(
+                        synced_sizes.get(f"{tp}/{file_name(base_offset, LOG)}") < size
+                        for base_offset, size in replica.segments
+                    ),
+                )
+    return logs
 
 
 def damage_unsynced_files(data_dir: Path, random: Random) -> list[str]:

@@ -33,6 +33,7 @@ from random import Random
 import msgspec
 
 from kcluster.basics.clock import monotonic_ms, wall_ms
+from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR, process_name
 from kcluster.basics.wording import format_duration, pluralize
 from kcluster.core import traces
@@ -409,14 +410,17 @@ class Supervisor:
         self._power_losses[process.id] = self._loop.create_task(self._drop_unsynced_data(process))
 
     async def _drop_unsynced_data(self, process: ServerProcess) -> None:
-        from kcluster.processes.supervisor.power_failure import damage_unsynced_files  # noqa: PLC0415 - rarely needed
+        from kcluster.processes.supervisor import power_failure  # noqa: PLC0415 - rarely needed
 
         await self.waiters.wait_for_all([process], lambda p: not p.has_pid)
         await self.compactors.wait_for_exit([process.id])
         try:
-            lost = await asyncio.to_thread(
-                damage_unsynced_files, self.workdir.data_dir(process.id), Random()
-            )
+            data_dir = self.workdir.data_dir(process.id)
+            if process.id != COORDINATOR:
+                for tp, log in (await asyncio.to_thread(power_failure.read_logs, data_dir)).items():
+                    text = f"broker {process.id} loses power at log end offset {log.log_end_offset}"
+                    self.record_event(log, text, process, tp=tp)
+            lost = await asyncio.to_thread(power_failure.damage_unsynced_files, data_dir, Random())
             text = f"lost power, and with it unsynced data of {pluralize(len(lost), 'file')}"
         except OSError as error:
             text = f"lost power, but its data could not be changed: {error}"
@@ -540,6 +544,7 @@ class Supervisor:
         text: str,
         process: ServerProcess | None = None,
         at_ns: int = 0,
+        tp: TopicPartition | None = None,
     ) -> None:
         """Record something that the supervisor did to a process, or learned about it.
 
@@ -555,6 +560,7 @@ class Supervisor:
             incarnation=self.incarnation if process is None else process.incarnation,
             at_ms=wall_ms() - (now_ns - at_ns) // 1_000_000,
             monotonic_ns=at_ns,
+            tp=tp,
         )
 
     def _store_events(self, events: Sequence[ClusterEvent]) -> None:

@@ -28,7 +28,7 @@ from kcluster.supervisor_client.cluster_file import ClusterFile
 from kcluster.supervisor_client.process_commands import process_names
 from kcluster.tools.chaos.load.load import BROKEN_SETTLE_S, CheckedLoad, LoadPlan
 from kcluster.tools.chaos.load.plan import LoadTask
-from kcluster.tools.chaos.load.topic_choice import OTHER_TOPICS, NoSubstituteTopic, choose_topic
+from kcluster.tools.chaos.load.topic_choice import OTHER_TOPIC, NoSubstituteTopic, choose_topic
 from kcluster.tools.chaos.recovery_outlook import RecoveryOutlook, foresee_recovery
 from kcluster.tools.chaos.reports.report import LoadReport, make_empty_report
 
@@ -76,11 +76,10 @@ class KillCheck:
         self._is_followed_by_restart = plan.is_followed_by_restart(cluster_file)
         self._on_note = on_note
         self._is_interrupted = is_interrupted
-        self._task = LoadTask(LOAD, command, cluster_file.name, avoids_foreign_topic=True)
+        self._task = LoadTask(LOAD, command, cluster_file.name)
         self._step_timeout_ms = plan.step_timeout_ms(cluster_file)
         self._timeout_ms = recovery_timeout_ms(plan)
         self._topic = LOAD.topic
-        self._topic_warning = ""
         self._deadline_s = 0.0
         self._victims: set[int] = set()
         self._image: ClusterImage | None = None
@@ -94,7 +93,7 @@ class KillCheck:
         try:
             load = self._create_load()
         except NoSubstituteTopic as error:
-            plan = replace(LOAD, topic=OTHER_TOPICS[0])
+            plan = replace(LOAD, topic=OTHER_TOPIC)
             self._on_note(f"{error.what}: {error.why}; try: {runnable(error.hint)}")
             return kill(), make_empty_report(plan, self._task.cluster, reason=error.what)
         self._load = load
@@ -124,8 +123,6 @@ class KillCheck:
             load.limit_waits(max(round(self._deadline_s - clock.monotonic()), BROKEN_SETTLE_S))
         load.stop_and_drain(self._outlook.down_brokers)
         report = load.check_and_report()
-        if self._topic_warning:
-            report.notes.append(self._topic_warning)
         update_error(self._connections, self._plan, result)
         return result, report
 
@@ -133,8 +130,7 @@ class KillCheck:
         self._read_outlook()
         chosen = choose_topic(self._task, waits_for_leaders=not self._outlook.unwritable)
         self._topic = chosen.topic
-        self._topic_warning = chosen.warning
-        self._on_note(f"the check writes and reads only its own topic, {chosen.topic}")
+        self._on_note(chosen.note or f"the check writes only to its own topic, {chosen.topic}")
         plan = replace(LOAD, topic=chosen.topic)
         return CheckedLoad(plan, self._task.cluster, self._task.command)
 

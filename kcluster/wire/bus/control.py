@@ -401,6 +401,8 @@ class Description(msgspec.Struct, frozen=True, tag=True):
     fault_ended_ms: int = 0
     possible_losses: dict[str, dict[int, int]] | None = None
     """See `ClusterSnapshot.possible_losses`."""
+    lost_records: dict[str, dict[int, int]] = {}
+    """See `ClusterSnapshot.lost_records`."""
 
     @property
     def like_kafka(self) -> str:

@@ -13,7 +13,7 @@ from kcluster.core import traces as t
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import TOPIC_RESOURCE
 from kcluster.errors import NotRunning
-from kcluster.observe.topic_impact import LINES_MAX, describe_impact
+from kcluster.observe.impact_texts import describe_impact
 from kcluster.processes.datadir.journal import Journal
 from tests.support.observe.descriptions import described, image_of
 from tests.support.observe.fake_journal import NOON_MS, FakeJournal
@@ -130,7 +130,13 @@ def test_outages_count_from_the_kill_and_the_longest_comes_first(run) -> None:
         run.decide(7_600, "payments", 2, [1, 2], index=index)
     why = "2 replicas, and min.insync.replicas is 2; a replication factor of 3 would have shortened"
     refused = f"then refused writes with acks=all for 3.6 s: {why} this to 3.0 s"
-    assert run.end() == [
+    assert (
+        run.end()[0]
+        == f"payments-0 and payments-1 took no writes for up to 6.6 s: {why} this to 3.0 s"
+    )
+    assert [
+        line.text for line in describe_impact(run.impact, has_own_topic=True, is_wide=True)
+    ] == [
         f"payments-0 waited for a dead member of the ISR for 3.0 s, {refused}",
         f"payments-1 had no leader for 3.0 s, {refused}",
         "orders-0 had no leader for 6.0 s: only 1 replica; a replication factor of 2 would have"
@@ -187,20 +193,80 @@ def test_a_topic_counts_from_its_last_creation(run) -> None:
     assert [(o.began_ms - NOON_MS, o.duration_ms) for o in run.impact.outages] == [(3_000, 2_000)]
 
 
+def announce_losses(run: Run) -> None:
+    run.description.possible_losses.update(run.journal.recorder.describe_losses()[0])
+
+
 def test_losses_come_first_and_a_certain_one_before_a_possible_one(run) -> None:
-    run.create("orders", [1], [1])
+    run.create("orders", [1, 2], [1, 2])
+    for index in (0, 1):
+        run.decide(-5, "orders", 1, [1], "lag", index=index)
+    run.journal = FakeJournal()
+    run.begin()
+    run.journal.killed(1_000, 1)
+    for index in (0, 1):
+        run.decide(1_005, "orders", -1, [], "died", index=index)
+        run.decide(2_000, "orders", 2, [2], index=index, source="unclean")
+        run.journal.by(2_005, 2, t.BecameLeader("orders", index, 1, 40))
+    run.journal.by(3_000, 1, t.Truncated("orders", 1, 100, 40, log_start_offset=50))
+    announce_losses(run)
+    assert [line.partition(":")[0] for line in run.end()[:3]] == [
+        "orders lost 50 acknowledged records (orders-1, offsets 50 to 99)",
+        "orders-0 may have lost acknowledged records",
+        "orders-0 and orders-1 had no leader for 1.0 s",
+    ]
+    assert run.impact.verdict == "lost"
+
+
+@pytest.mark.parametrize(
+    ("topic", "leader_end", "records", "verdict"),
+    [
+        ("orders", 100, [], "ok"),
+        ("orders", 70, [30], "lost"),
+        ("kcluster-orders", 70, [30], "lost"),
+        ("kcluster-chaos", 70, [30], "ok"),
+    ],
+)
+def test_a_record_is_lost_only_if_all_replicas_had_it(run, topic, leader_end, records, verdict):
+    run.create(topic, [1, 2])
+    run.begin()
+    for id, end in ((1, 100), (2, 105)):
+        run.journal.lost_power(1_000, id)
+        run.journal.read_log(1_020, id, (topic, 0), range(end))
+    run.decide(1_005, topic, 2, [2], "died")
+    run.decide(1_006, topic, -1, [], "died")
+    run.journal.by(2_001, 2, t.BecameLeader(topic, 0, 1, leader_end))  # It arrives first.
+    run.decide(2_000, topic, 2, [2], source="lossy")
+    run.end()
+    assert ([loss.records for loss in run.impact.losses], run.impact.verdict) == (records, verdict)
+
+
+@pytest.mark.parametrize(
+    ("max_outage_ms", "verdict"), [(None, "ok"), (1_000, "ok"), (999, "outage")]
+)
+def test_an_outage_fails_only_beyond_the_limit(run, max_outage_ms, verdict) -> None:
+    run.create("orders", [1])
     run.begin()
     lose_only_replica(run, "orders", 1_000, 2_000)
-    run.journal.coordinator(2_000, t.Elected("orders", 1, 1, 1, 2, "unclean"))
-    truncated = t.Warned("", t.WarningKind.COMMITTED_TRUNCATED, "orders", 1)
-    run.journal.by(2_100, 2, truncated)
-    run.description.possible_losses.update(
-        orders={0: NOON_MS + 2_000, 1: NOON_MS + 2_100}, earlier={0: NOON_MS - 1}
-    )
+    run.end()
+    assert msgspec.structs.replace(run.impact, max_outage_ms=max_outage_ms).verdict == verdict
+
+
+def test_groups_and_transactions_come_before_the_topics(run) -> None:
+    run.create("orders", [1])
+    run.create("__consumer_offsets", [1], [2])
+    run.create("__transaction_state", [1])
+    run.begin()
+    for topic, end in (
+        ("orders", 5_000),
+        ("__consumer_offsets", 3_000),
+        ("__transaction_state", 2_000),
+    ):
+        lose_only_replica(run, topic, 1_000, end)
     assert [line.partition(":")[0] for line in run.end()[:3]] == [
-        "orders-1 lost committed records",
-        "orders-0 may have lost committed records",
-        "orders-0 had no leader for 1.0 s",
+        "some groups could not commit for 2.0 s",
+        "transactions could not end for 1.0 s",
+        "orders-0 had no leader for 4.0 s",
     ]
 
 
@@ -216,19 +282,19 @@ def test_no_setting_is_suggested_that_would_save_next_to_nothing(run) -> None:
     )
 
 
-@pytest.mark.parametrize(("flush_messages", "losses"), [("1", 0), ("1000", 1)])
-def test_a_power_loss_may_have_cost_records_before_the_broker_is_back(run, flush_messages, losses):
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_a_power_loss_may_have_cost_records_before_the_broker_is_back(run, is_damaged) -> None:
     run.create("orders", [1], [1, 2])
-    run.image.replay(r.ConfigChanged(TOPIC_RESOURCE, "orders", "flush.messages", flush_messages))
     run.begin()
     run.journal.lost_power(1_000, 1)
-    run.journal._did(1_005, "chaos", "PowerLost", "lost power", 1)
+    for index in (0, 1):
+        run.journal.read_log(1_005, 1, ("orders", index), range(9), is_damaged=is_damaged)
     processes = described(2, 3).processes
     run.description = msgspec.structs.replace(run.description, processes=processes)
     run.end()
-    assert [(loss.partition, loss.prevention) for loss in run.impact.losses] == [
-        (0, "flush.messages=1")
-    ] * losses
+    expected = [(0, "flush.messages=1")] * is_damaged
+    assert [(loss.partition, loss.prevention) for loss in run.impact.losses] == expected
+    assert run.impact.verdict == ("incomplete" if is_damaged else "ok")
 
 
 @pytest.mark.parametrize("missing", ["in the journal", "before the journal", "the supervisor"])
@@ -244,7 +310,7 @@ def test_the_result_is_unknown_without_all_events(run, missing) -> None:
     if missing == "the supervisor":
         run.connections.control.describe = Mock(side_effect=NotRunning("it has exited", "", ""))
     [line] = run.end()
-    assert line.startswith("it is unknown whether other topics had outages: ")
+    assert line.startswith("it is unknown whether other topics had outages")
 
 
 def test_an_injected_fault_limits_the_claim(run) -> None:
@@ -262,11 +328,12 @@ def test_a_thousand_different_outages_make_a_short_report(run) -> None:
         lose_only_replica(run, "wide", 1_000, 2_000 + 20 * index, index)
     lines = run.end(30_000)
     assert len(run.impact.outages) == 1_000
-    assert lines[0].startswith("25 partitions of wide had no leader for 21.0 s")
-    assert lines[LINES_MAX:] == [
-        "the lines for 850 partitions are left out; JSON has all",
-        RETRIES,
-    ]
+    assert lines[0].startswith("1,000 partitions of wide took no writes for up to 21.0 s")
+    assert lines[1:] == [RETRIES]
+    wide = " ".join(
+        line.text for line in describe_impact(run.impact, has_own_topic=True, is_wide=True)
+    )
+    assert wide.count("wide-") == 1_000
 
 
 @pytest.mark.parametrize("is_coordinator_down", [True, False])

@@ -30,7 +30,7 @@ def cluster(live_home: object) -> Iterator[Cluster]:
 
 
 def chosen_topic(cluster: Cluster, **options: bool) -> str:
-    task = LoadTask(LoadPlan(), "", cluster.name, avoids_foreign_topic=True)
+    task = LoadTask(LoadPlan(), "", cluster.name)
     return choose_topic(task, **options).topic
 
 
@@ -67,17 +67,14 @@ def test_markers_and_deleted_records_do_not_count(
     assert chosen_topic(cluster) == topic
 
 
-def test_the_other_topic_has_the_replicas_of_the_users_topic(cluster: Cluster) -> None:
+def test_the_users_topic_is_judged_like_any_other(cluster: Cluster) -> None:
     cluster.topic("load", num_partitions=1, replication_factor=1).send(FOREIGN)
-    options = ["--leader-of", "load-0", "--check", "--restart-after", "1s"]
+    options = ["--leader-of", "load-0", "--check", "--restart-after", "1s", "--max-outage", "500ms"]
     result = kcluster("kill-broker", "-c", cluster.name, *options, "-o", "json")
-    assert result.returncode == 0, result.stdout + result.stderr
-    assert json.loads(result.stdout)["check"]["notes"][-1].endswith("takes its place")
-    replicas = {
-        partition.topic: [replica.broker for replica in partition.replicas]
-        for partition in cluster.status().partitions
-    }
-    assert replicas["kcluster-load"] == replicas["load"]
+    assert result.returncode == 11, result.stdout + result.stderr
+    check = json.loads(result.stdout)["check"]
+    assert (check["load"]["topic"], check["load"]["partitions"]) == ("kcluster-load", 6)
+    assert [outage["topic"] for outage in check["other_topics"]["outages"]] == ["load"]
 
 
 def test_the_kill_goes_ahead_unchecked_if_the_other_topic_cannot_be_created(
@@ -97,23 +94,6 @@ def test_the_kill_goes_ahead_unchecked_if_the_other_topic_cannot_be_created(
     assert [record.value for record in cluster.topic("load").records()] == [FOREIGN]
 
 
-def test_a_warning_says_when_the_other_topic_no_longer_matches(cluster: Cluster) -> None:
-    cluster.topic("load", num_partitions=1, replication_factor=1).send(FOREIGN)
-    task = LoadTask(LoadPlan(), "", cluster.name, avoids_foreign_topic=True)
-    assert choose_topic(task).warning.endswith("takes its place")
-    with cluster.admin() as admin:
-        admin.alter_configs("load", {"flush.messages": 1})
-        assert choose_topic(task).warning.endswith("delete topic kcluster-load")
-        admin.delete_topics("kcluster-load")
-    assert choose_topic(task).warning.endswith("takes its place")
-
-
-def test_the_other_topic_may_be_a_users_too(cluster: Cluster) -> None:
-    for name in ("load", "kcluster-load"):
-        cluster.topic(name).send(FOREIGN)
-    assert chosen_topic(cluster) == "kcluster-load2"
-
-
 def test_a_partition_counts_as_ours_only_if_its_leader_is_not_awaited(cluster: Cluster) -> None:
     cluster.topic("load", num_partitions=1, replication_factor=1).send(FOREIGN)
     [partition] = cluster.status().partitions
@@ -122,14 +102,15 @@ def test_a_partition_counts_as_ours_only_if_its_leader_is_not_awaited(cluster: C
     assert chosen_topic(cluster) == "kcluster-load"
 
 
-def test_the_command_keeps_its_topic_and_warns_only_of_foreign_records(cluster: Cluster) -> None:
-    words = ("load", "--duration", "300ms", "-c", cluster.name, "--quiet")
+def test_the_command_avoids_foreign_records_unless_the_topic_is_named(cluster: Cluster) -> None:
+    words = ("load", "--duration", "300ms", "-c", cluster.name)
     for _ in range(2):
-        assert kcluster(*words).stderr == ""
+        assert "bytes to load," in kcluster(*words).stdout
     cluster.topic("load").send(FOREIGN)
     result = kcluster(*words)
-    assert result.stderr.startswith("warning: topic load has records of another program")
-    assert (result.returncode, "bytes to load," in result.stdout) == (0, True)
+    assert "topic load has records of another program" in result.stderr
+    assert (result.returncode, "bytes to kcluster-load," in result.stdout) == (0, True)
+    assert "bytes to load," in kcluster(*words, "--topic", "load").stdout
 
 
 def test_the_verdict_says_that_the_topic_was_deleted(cluster: Cluster) -> None:

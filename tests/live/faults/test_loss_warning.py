@@ -8,14 +8,15 @@ from pathlib import Path
 
 import pytest
 
+from kcluster import Cluster
 from kcluster.supervisor_client.directories import cluster_directory
 from tests.support.commands import kcluster
 
 pytestmark = [pytest.mark.live, pytest.mark.extended, pytest.mark.timeout(180)]
 
 NAME = "loss-warning"
-WARNING = "acknowledged records may be lost"
-WARNING_OF_TOPIC = f"{WARNING} in a-b-0 (shown until the cluster stops): kcluster why a-b-0"
+WARNING = "(shown until the cluster stops)"
+WARNING_OF_TOPIC = f" lost in a-b-0 {WARNING}: kcluster why a-b-0"
 
 
 def run(command: str) -> str:
@@ -27,6 +28,13 @@ def run(command: str) -> str:
 
 def healthy_status() -> str:
     return run("status --wait-healthy")
+
+
+def write_unsynced_records() -> None:
+    """Write so many pages that a power loss is all but certain to damage one."""
+    with Cluster.attach(NAME) as cluster, cluster.producer() as producer:
+        for _ in range(2_000):
+            producer.send("a-b", "x" * 200)
 
 
 @pytest.fixture(autouse=True)
@@ -44,10 +52,11 @@ def test_only_a_power_loss_of_all_replicas_is_warned_of_until_a_restore() -> Non
     for harmless in ("--all", "--all --coordinator", "--leader-of a-b-0 --power-loss"):
         run(f"kill-broker {harmless}")
         assert WARNING not in run("start-broker --all") + healthy_status()
+    write_unsynced_records()
     run("kill-broker --all --coordinator --power-loss")
     for printed in (run("start-broker --all"), healthy_status(), run("repair")):
         assert printed.count(WARNING_OF_TOPIC) == 1
-    assert json.loads(run("status -o json"))["notices"] == []
+    assert f"acknowledged records are{WARNING_OF_TOPIC}" in healthy_status()
     assert "unclean recovery" in run("why a-b-0")
     assert WARNING not in run("restart-broker 1")
     assert WARNING_OF_TOPIC in healthy_status()
@@ -57,6 +66,9 @@ def test_only_a_power_loss_of_all_replicas_is_warned_of_until_a_restore() -> Non
 
 def test_the_loss_of_a_single_replica_is_warned_of_until_its_topic_or_cluster_ends() -> None:
     run("topic create a-b -p 1 -r 1")
+    run("kill-broker --leader-of a-b-0 --power-loss")
+    assert WARNING not in run("start-broker --all") + healthy_status()
+    write_unsynced_records()
     run("kill-broker --leader-of a-b-0 --power-loss")
     assert WARNING_OF_TOPIC in run("start-broker --all")
     run("topic delete a-b")

@@ -79,7 +79,7 @@ KILLS = {
     "silent": Kill("2 --silent --restart-after 6s --check"),
     "silent and back within its session": Kill("2 --silent --restart-after 1s --check"),
     "two brokers": Kill("1 2 --restart-after 3s --check", victims=frozenset({1, 2})),
-    "power loss": Kill("2 --power-loss --restart-after 3s --check"),
+    "power loss": Kill("2 --power-loss --restart-after 3s --check", exit_code=11),
     "stays down": Kill("2 --check", exit_code=10),
     "silent and stays down": Kill("2 --silent --check", exit_code=10),
     "with the coordinator": Kill("2 --coordinator --restart-after 3s --check"),
@@ -207,8 +207,14 @@ def confirms(write: Write, outage: Json, command_ended_s: float) -> bool:
 def test_the_reported_outages_are_those_of_the_producers(sweep: Sweep, name: str) -> None:
     kill = KILLS[name]
     sweep.create(TOPICS)
+    sweep.writers.wait_for_writes()
+    words = ["kill-broker", *kill.line.split(), "--dry-run", "-c", sweep.cluster.name, "-o", "json"]
+    predicted = json.loads(ok(*words))["outages"]
+    assert sweep.cluster.status().is_healthy
     impact = sweep.run(kill)
     reported = sorted(partition_of(outage) for outage in impact["outages"])
+    reasons = {partition_of(outage): outage["reason"] for outage in impact["outages"]}
+    assert {partition_of(outage): outage["reason"] for outage in predicted} == reasons
     assert reported == sorted(sweep.partitions_that_must_suffer(kill))
     assert {outage["is_over"] for outage in impact["outages"]} == {"--restart-after" in kill.line}
     if "--power-loss" in kill.line:
@@ -234,12 +240,10 @@ def follow_advice(sweep: Sweep, topic: str, prevention: str) -> TopicPlan:
     """Return the topic with the advised settings. Its replicas stay unless their number changes."""
     assignment = [replicas for tp, replicas in sorted(sweep.replicas.items()) if tp.topic == topic]
     plan = replace(sweep.plans[topic], assignment=assignment)
-    for setting in prevention.split(" with "):
+    for setting in re.sub(r"^\d brokers with ", "", prevention).split(" with "):
         name, _, value = setting.partition("=")
         if match := re.fullmatch(r"a replication factor of (\d)", setting):
             plan = replace(plan, replicas=int(match[1]), assignment=None)
-        elif name == MIN_ISR:
-            plan = replace(plan, min_isr=int(value))
         else:
             plan = replace(plan, config=plan.config | {name: value})
     return plan
@@ -263,20 +267,24 @@ def create_advised_topics(sweep: Sweep, entries: list[Json]) -> set[TopicPartiti
 
 RF_2 = "a replication factor of 2"
 RF_3 = "a replication factor of 3"
+RF_4 = "4 brokers with a replication factor of 4"
+RF_5 = "5 brokers with a replication factor of 5"
 
 
 @pytest.mark.parametrize(
     ("name", "preventions"),
     [
-        pytest.param("plain", {RF_2, RF_3, f"{MIN_ISR}=2"}, id="plain"),
-        pytest.param("silent", {RF_2, RF_3, f"{MIN_ISR}=2"}, id="silent"),
-        pytest.param("two brokers", {RF_3, f"{MIN_ISR}=1", f"{RF_3} with {MIN_ISR}=1"}, id="two"),
+        pytest.param("plain", {RF_2, RF_3, RF_4}, id="plain"),
+        pytest.param("silent", {RF_2, RF_3, RF_4}, id="silent"),
+        pytest.param("two brokers", {RF_3, RF_4, RF_5}, id="two"),
     ],
 )
 def test_the_advice_prevents_the_outages(sweep: Sweep, name: str, preventions: set[str]) -> None:
     sweep.create(TOPICS)
     outages = sweep.run(KILLS[name])["outages"]
     assert {outage["prevention"] for outage in outages} == preventions
+    for _ in range(1 + (RF_5 in preventions)):
+        ok("add-broker", "-c", sweep.cluster.name)
     safe = create_advised_topics(sweep, outages)
     assert partitions_in(sweep.run(KILLS[name])["outages"]) & safe == set()
 
@@ -298,7 +306,7 @@ def test_the_advice_prevents_the_loss_after_a_power_loss(sweep: Sweep) -> None:
 
 def test_the_advice_prevents_the_loss_after_an_unclean_election(sweep: Sweep) -> None:
     cluster = sweep.cluster
-    kill = Kill("2 --restart-after 5s --wait recovered")
+    kill = Kill("2 --restart-after 5s --wait recovered", exit_code=11)
 
     def start_follower_after_a_stall() -> None:
         wait_until(lambda: sweep.writers.stalls(time.monotonic() - 3, 1.5), "a stall")
@@ -350,7 +358,14 @@ def test_the_lines_say_what_the_json_says(sweep: Sweep) -> None:
             if (match := re.search(rf"{phrase} for ([\d.]+) s", effect))
         }
         assert line.startswith("! ")
-        for name in re.findall(r"r\dm\d-\d", effect):
+        names = re.findall(r"r\dm\d-\d", effect) or [
+            name for name in outages if name[:-2] in re.findall(r"r\dm\d", effect)
+        ]
+        if "took no writes for up to" in effect:
+            worst_ms = max(outages.pop(name)["duration_ms"] for name in names)
+            assert f"up to {worst_ms / 1000:.1f} s" in effect
+            continue
+        for name in names:
             outage = outages.pop(name)
             expected_s = {state: ms / 1000 for state, ms in outage["ms_by_state"].items()}
             # Partitions share a line if their times differ by less than half a second.

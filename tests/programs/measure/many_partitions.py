@@ -257,7 +257,7 @@ def main() -> None:
         report = load.check_and_report()
     figures["report"] = json.loads(msgspec.json.encode(report))
     print(json.dumps(figures))
-    sys.exit(exit_code(report))
+    sys.exit(exit_code(report.verdict))
 
 
 if __name__ == "__main__":

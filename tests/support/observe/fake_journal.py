@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import time
 
+from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
 from kcluster.core import traces as t
+from kcluster.observe.event_traces import LogAtPowerLoss
 from kcluster.processes.supervisor.event_recorder import EventRecorder
 from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
 
@@ -42,6 +44,22 @@ class FakeJournal:
         fields: Fields = {"signal": "SIGKILL", "power_loss": True}
         self._did(at=at, type="chaos", event="Signalled", text="SIGKILL sent", id=id, fields=fields)
         self.died(at + 3, id)
+
+    def read_log(
+        self, at: float, id: int, tp: tuple[str, int], offsets: range, **flags: bool
+    ) -> None:
+        """The supervisor reads a log before a power loss damages it."""
+        trace = LogAtPowerLoss(offsets.start, offsets.stop, flags.get("is_damaged", True))
+        wall_ms, ns = _times(at)
+        self.recorder.add_supervisor_event(
+            trace,
+            "",
+            broker=id,
+            incarnation=1,
+            at_ms=wall_ms,
+            monotonic_ns=ns,
+            tp=TopicPartition(*tp),
+        )
 
     def signalled(self, at: float, id: int, signal: str = "SIGKILL") -> None:
         self._did(

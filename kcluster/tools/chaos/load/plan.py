@@ -56,9 +56,9 @@ class LoadTask:
     waits_for_repair: bool = True
     """Whether the load waits at its end for a local cluster that cannot recover without a command.
     A script may still run that command."""
-    avoids_foreign_topic: bool = False
-    """Whether the load takes another topic if its own has a user's records. Otherwise it only warns
-    about the default topic."""
+    is_topic_chosen: bool = False
+    """Whether the user has named the topic. Otherwise the load takes another topic if its own has a
+    user's records."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,5 +66,5 @@ class TopicChosen:
     """The first progress report of `run_load`."""
 
     topic: str
-    warning: str = ""
-    """Says that the topic of the plan has a user's records; "" if it has none."""
+    note: str = ""
+    """Says why this is not the topic of the plan; "" if it is."""

@@ -60,7 +60,7 @@ class PublishedFinding(msgspec.Struct, frozen=True):
     causes: list[str]
 
 
-LoadVerdict: TypeAlias = Literal["ok", "violated", "lost", "incomplete", "untested"]
+LoadVerdict: TypeAlias = Literal["ok", "violated", "lost", "outage", "incomplete", "untested"]
 """`LoadReport.verdict` explains these words."""
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from kcluster.basics import clock
-from kcluster.basics.partitions import NO_LEADER, TopicPartition
+from kcluster.basics.partitions import TopicPartition
 from kcluster.client.admin import Admin
 from kcluster.client_core import operations as ops
 from kcluster.client_core.results import NewTopic, Partition
@@ -41,14 +41,6 @@ RETAINED_SEGMENTS: Final = 4
 SEGMENT_BYTES_MIN: Final = 1 << 20
 """The lowest `segment.bytes` that Kafka 4 accepts (KIP-1030)."""
 
-DURABILITY_CONFIGS: Final = (
-    "min.insync.replicas",
-    "unclean.leader.election.enable",
-    "flush.messages",
-    "flush.ms",
-)
-"""The configs of a topic that decide whether a failure loses records."""
-
 
 class LoadTopic:
     def __init__(self, name: str) -> None:
@@ -59,10 +51,9 @@ class LoadTopic:
         self.is_missing = False
         """Whether the last response to `partition_states` said that the topic does not exist."""
 
-    def create_if_missing(self, admin: Admin, plan: LoadPlan, *, like: str = "") -> int:
+    def create_if_missing(self, admin: Admin, plan: LoadPlan) -> int:
         """Create the topic if it does not exist, with `min.insync.replicas` one below its
-        replication factor, or with the replicas and the `DURABILITY_CONFIGS` of the topic `like`.
-        Returns its number of partitions. Raises UsageError if that fails."""
+        replication factor. Returns its number of partitions. Raises UsageError if that fails."""
         try:
             described = admin.do(ops.fetch_metadata([self.name]), METADATA_MS)
         except ApiError as error:
@@ -82,27 +73,15 @@ class LoadTopic:
             configs["retention.bytes"] = str(plan.retention_bytes)
             segment_bytes = max(plan.retention_bytes // RETAINED_SEGMENTS, SEGMENT_BYTES_MIN)
             configs["segment.bytes"] = str(min(segment_bytes, 1 << 30))
-        new_topic = NewTopic(self.name, plan.partitions, factor, configs)
-        originals = LoadTopic(like).partition_states(admin) if like else []
         try:
-            # Brokers refuse an assignment in which all replicas of a partition are down.
-            if originals and all(original.leader != NO_LEADER for original in originals):
-                configs |= LoadTopic(like).durability_configs(admin)
-                assignments = [original.replicas for original in originals]
-                new_topic = NewTopic(self.name, configs=configs, assignments=assignments)
-            admin.create_topics([new_topic])
+            admin.create_topics([NewTopic(self.name, plan.partitions, factor, configs)])
         except ApiError as error:
             if error.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
                 what = f"topic {self.name} cannot be created"
                 has_timed_out = error.code is ErrorCode.REQUEST_TIMED_OUT
                 hint = "kcluster status" if has_timed_out else "kcluster load --help"
                 raise UsageError(what, error.with_code, hint) from None
-        return len(new_topic.assignments) or plan.partitions
-
-    def durability_configs(self, admin: Admin) -> dict[str, str]:
-        """Return the values of the `DURABILITY_CONFIGS`. Raises ApiError."""
-        configs = admin.do(ops.configs(self.name), METADATA_MS)
-        return {each.name: str(each.value) for each in configs if each.name in DURABILITY_CONFIGS}
+        return plan.partitions
 
     def end_offsets_when_ready(self, admin: Admin, partitions: int) -> list[int]:
         """Wait until each partition has a leader, and return their high watermarks. Raises

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from typing import Final
 
 from kcluster.basics.partitions import TopicPartition
@@ -23,14 +22,14 @@ from kcluster.client_core.batch_reader import (
     fetch,
 )
 from kcluster.errors import KclusterError, UsageError
-from kcluster.tools.chaos.load.plan import DEFAULT_TOPIC, LoadPlan, LoadTask, TopicChosen
+from kcluster.tools.chaos.load.plan import LoadPlan, LoadTask, TopicChosen
 from kcluster.tools.chaos.load.record_generator import is_value_of_any_load
 from kcluster.tools.chaos.load.topic import BROKER_MS, LoadTopic
 from kcluster.tools.chaos.reports import last_verdict
 from kcluster.wire.records.batches import Record, read_record_chunks
 
-OTHER_TOPICS: Final = ("kcluster-load", *(f"kcluster-load{number}" for number in range(2, 10)))
-"""The topics that can take the place of a user's topic, in the order in which they are tried."""
+OTHER_TOPIC: Final = "kcluster-load"
+"""The topic that takes the place of a user's topic."""
 
 FETCHES_MAX: Final = 20
 """How many fetches look for a record at one end of a log, where there may be only markers."""
@@ -45,46 +44,19 @@ def choose_topic(task: LoadTask, *, waits_for_leaders: bool = True) -> TopicChos
     NoSubstituteTopic, if no topic can be used. Without `waits_for_leaders`, a partition that has no
     leader now is not examined."""
     plan = task.plan
-    if plan.topic != DEFAULT_TOPIC:
-        return TopicChosen(plan.topic)  # The user has chosen this topic.
+    if task.is_topic_chosen:
+        return TopicChosen(plan.topic)
     cluster = task.cluster if task.bootstrap is None else None
     last_verdict.discard_report(cluster)  # The run may fail from here on.
     foreign = f"topic {plan.topic} has records of another program"
     with connect_admin(task.target or ConnectionTarget(task.bootstrap, cluster)) as admin:
         if not _has_foreign_records(admin, plan, waits_for_leaders):
             return TopicChosen(plan.topic)
-        if not task.avoids_foreign_topic:
-            advice = f"to keep them apart, use --topic {OTHER_TOPICS[0]}"
-            return TopicChosen(plan.topic, f"{foreign}, and this load adds its own; {advice}")
-        for name in OTHER_TOPICS:
-            try:
-                # A fault has to hit the substitute as it would have hit the user's topic.
-                LoadTopic(name).create_if_missing(admin, plan, like=plan.topic)
-            except UsageError as error:
-                what = f"{foreign}, and {error.what}"
-                raise NoSubstituteTopic(what, error.why, error.hint) from None
-            if not _has_foreign_records(admin, replace(plan, topic=name), waits_for_leaders):
-                warning = f"{foreign}, so topic {name} takes its place"
-                if not _has_same_durability(admin, LoadTopic(name), LoadTopic(plan.topic)):
-                    warning += (
-                        f"; their replicas or configs differ, so the result may not apply to topic"
-                        f" {plan.topic}; to have the substitute created again, delete topic {name}"
-                    )
-                return TopicChosen(name, warning)
-    what = f"{foreign}, as do the topics {OTHER_TOPICS[0]} to {OTHER_TOPICS[-1]}"
-    raise NoSubstituteTopic(what, "the load needs a topic of its own", "kcluster load --topic NAME")
-
-
-def _has_same_durability(admin: Admin, first: LoadTopic, second: LoadTopic) -> bool:
-    """Whether two topics are known to have the same replicas and durability configs."""
-    first_replicas = [set(state.replicas) for state in first.partition_states(admin)]
-    second_replicas = [set(state.replicas) for state in second.partition_states(admin)]
-    if first_replicas != second_replicas:
-        return False
-    try:
-        return first.durability_configs(admin) == second.durability_configs(admin)
-    except KclusterError:
-        return False
+        try:
+            LoadTopic(OTHER_TOPIC).create_if_missing(admin, plan)
+        except UsageError as error:
+            raise NoSubstituteTopic(f"{foreign}, and {error.what}", error.why, error.hint) from None
+    return TopicChosen(OTHER_TOPIC, f"{foreign}, so the load uses topic {OTHER_TOPIC}")
 
 
 def _has_foreign_records(admin: Admin, plan: LoadPlan, waits_for_leaders: bool) -> bool:

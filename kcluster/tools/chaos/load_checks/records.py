@@ -394,7 +394,7 @@ class _PartitionChecker:
         for note in consumed.gaps:
             first = max(note.expected, self.begin, self.log_start)
             for offset in range(first, min(note.offset, self.begin + len(stored_tokens))):
-                if stored_tokens[offset - self.begin] != EMPTY:
+                if stored_tokens[offset - self.begin] >= 0:  # a record of this load
                     text = f"{note.reader} did not receive {self.tp}@{offset}"
                     add_anomaly("poll-skip", offset, text)
         skipped = max(self.log_start - self.begin, 0)

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from kcluster.basics.wording import duration_text, pluralize
-from kcluster.observe.topic_impact import describe_impact
+from kcluster.observe.impact_texts import describe_impact
 from kcluster.tools.chaos.load_checks.anomaly_causes import AnomalyFinding
 from kcluster.tools.chaos.load_checks.timeline_marks import REACTIONS
 from kcluster.tools.chaos.reports import chart
@@ -19,11 +19,13 @@ from kcluster.tools.chaos.reports.escaping import escape_text
 from kcluster.tools.chaos.reports.report import LoadReport, LoadTimeline
 from kcluster.tools.chaos.reports.wording import (
     anomaly_heading,
+    counts_prefix,
     counts_scope_note,
     fault_count_sentence,
     few_faults_warning,
     gap_resolution_note,
     latency_scope_note,
+    other_topics_sentence,
     share_outcome_rows,
     sorted_anomalies,
     verdict_sentence,
@@ -45,6 +47,7 @@ TITLES: Final = {
     "ok": "Nothing was lost",
     "violated": "A guarantee was broken",
     "lost": "Acknowledged records were lost",
+    "outage": "An outage was too long",
     "incomplete": "Not everything could be checked",
     "untested": "Too few faults were triggered",
 }
@@ -61,7 +64,7 @@ font:15px/1.5 system-ui,sans-serif}
 h1{margin:0;font-size:24px}h2{margin:28px 0 8px;font-size:17px}h3{margin:14px 0 6px;font-size:15px}
 p{margin:4px 0}.soft,.note{color:var(--soft)}
 header{border-left:6px solid var(--mark);padding:4px 0 4px 16px}
-.ok{--mark:var(--good)}.violated,.lost{--mark:var(--bad)}
+.ok{--mark:var(--good)}.violated,.lost,.outage{--mark:var(--bad)}
 .incomplete,.untested{--mark:var(--warn)}.warning{color:var(--warn);font-weight:600}
 dl{display:grid;grid-template-columns:repeat(auto-fit,minmax(125px,1fr));gap:10px;margin:18px 0}
 dl div,figure,table{background:var(--paper);border:1px solid var(--line);border-radius:6px}
@@ -100,6 +103,7 @@ def render_html(report: LoadReport) -> str:
         title = "Nothing of kcluster's own load was lost"
     body = [
         *_render_summary(report, title, style),
+        *_render_other_topics(report),
         *_render_anomalies(report),
         *(_render_timeline(report, report.course) if report.course is not None else ()),
         *_render_errors_and_notes(report),
@@ -133,7 +137,9 @@ def _render_summary(report: LoadReport, title: str, style: str) -> Iterator[str]
     elif faults := fault_count_sentence(report):
         yield f"<p>{escape_text(faults)}.</p>"
     yield f"<h1>{escape_text(title)}</h1>"
-    yield f"<p>{escape_text(sentence[0].upper() + sentence[1:])}.</p>"
+    if not other_topics_sentence(report):  # That one may begin with the name of a topic.
+        sentence = sentence[0].upper() + sentence[1:]
+    yield f"<p>{escape_text(sentence)}.</p>"
     if counts := counts_scope_note(report):
         yield f"<p>{escape_text(counts.capitalize())}.</p>"
     for hazard in report.program_warnings:
@@ -148,7 +154,7 @@ def _render_summary(report: LoadReport, title: str, style: str) -> Iterator[str]
     committed = "committed" if report.transactions is not None else "acknowledged"
     yield _render_stat(committed, f"{report.acknowledged:,}", f"of {report.sent:,} sent")
     for name, count in (
-        ("lost", report.lost),
+        (f"lost in {load.topic}" if counts_prefix(report) else "lost", report.lost),
         ("duplicated", report.duplicated),
         ("reordered", report.reordered),
         ("replicas that differ", report.diverged),
@@ -231,15 +237,18 @@ def _render_timeline(report: LoadReport, timeline: LoadTimeline) -> Iterator[str
         yield "</details>"
 
 
+def _render_other_topics(report: LoadReport) -> Iterator[str]:
+    if report.other_topics is not None:
+        lines = describe_impact(report.other_topics, has_own_topic=True)
+        yield "<h2>Other topics</h2>"
+        yield from html_table(("outages and losses",), [(line.text,) for line in lines])
+
+
 def _render_errors_and_notes(report: LoadReport) -> Iterator[str]:
     if report.errors:
         yield "<h2>Records that were not acknowledged</h2>"
         rows = sorted(report.errors.items(), key=lambda item: -item[1])
         yield from html_table(("error", "records"), [(name, f"{n:,}") for name, n in rows])
-    if report.other_topics is not None:
-        lines = describe_impact(report.other_topics, has_own_topic=True)
-        yield "<h2>Other topics</h2>"
-        yield from html_table(("",), [(line.text,) for line in lines])
     if report.notes:
         yield "<h2>Notes</h2>"
         yield from html_table(("",), [(note,) for note in report.notes])

@@ -13,9 +13,10 @@ A case that would pass is skipped if records could not be checked at all.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final, Literal, NamedTuple, TypeAlias
 
+from kcluster.observe.impact_texts import ImpactLine, describe_losses, describe_outages
 from kcluster.tools.chaos.load_checks.anomaly_causes import OF_SHARE_GROUPS
 from kcluster.tools.chaos.reports.escaping import escape_text
 from kcluster.tools.chaos.reports.report import LoadReport
@@ -52,6 +53,10 @@ GROUPS: Final = "consumer groups keep their promises"
 """The case for all other anomalies."""
 
 FAULTS: Final = "faults are triggered during the run"
+
+LOSSES: Final = "no other topic loses an acknowledged record"
+
+OUTAGES: Final = "no outage of another topic is longer than --max-outage"
 
 COMPLETE: Final = "everything could be checked"
 
@@ -107,7 +112,7 @@ def _test_cases(report: LoadReport) -> Iterator[JUnitCase]:
         lines = []
         for name in names:
             anomaly = report.anomalies.get(name)
-            decides_verdict = name == "lost-write" and report.verdict == "lost"
+            decides_verdict = name == "lost-write" and report.of_load.verdict == "lost"
             if anomaly is not None and (anomaly.is_promised or decides_verdict):
                 lines.append(anomaly_heading(name, anomaly, report))
                 lines += anomaly_details(name, anomaly, report)
@@ -115,6 +120,9 @@ def _test_cases(report: LoadReport) -> Iterator[JUnitCase]:
             yield JUnitCase(title, "skipped", [unchecked])
         else:
             yield JUnitCase(title, "failure", lines)
+    if report.other_topics is not None:
+        yield _impact_case(LOSSES, describe_losses(report.other_topics, is_wide=True))
+        yield _impact_case(OUTAGES, describe_outages(report.other_topics, is_wide=True))
     if report.verdict == "incomplete":
         yield JUnitCase(COMPLETE, "error", [verdict_sentence(report), *report.notes])
     else:
@@ -126,6 +134,12 @@ def _test_cases(report: LoadReport) -> Iterator[JUnitCase]:
         yield JUnitCase(PROGRAM, "failure", [describe_exit(code)] if code else [])
     elif report.has_program:
         yield JUnitCase(PROGRAM, "skipped", [describe_exit(None)])
+
+
+def _impact_case(title: str, impact_lines: Iterable[ImpactLine]) -> JUnitCase:
+    lines = sorted(impact_lines, key=lambda line: line.mark != "wrong")
+    has_failed = any(line.mark == "wrong" for line in lines)
+    return JUnitCase(title, "failure" if has_failed else "system-out", [it.text for it in lines])
 
 
 def _render_case(name: str, case: JUnitCase) -> str:

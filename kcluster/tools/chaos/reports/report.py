@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from kcluster.basics.wording import pluralize
 from kcluster.guarantee_checks.anomalies import JEPSEN
+from kcluster.observe.impact_texts import impact_sentence
 from kcluster.observe.topic_impact import TopicImpact
 from kcluster.tools.chaos.load.plan import LoadPlan
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
@@ -33,6 +34,8 @@ from kcluster.tools.chaos.load_checks.records import is_anomaly_forbidden
 from kcluster.tools.chaos.load_checks.timeline_marks import TimelineMark
 
 SCHEMA: Final = 1
+
+SEVERITIES: Final = ("ok", "untested", "incomplete", "outage", "lost", "violated")
 
 
 class LoadSettings(msgspec.Struct, frozen=True, kw_only=True):
@@ -157,8 +160,9 @@ class LoadReport(msgspec.Struct, frozen=True, kw_only=True):
     schema: int
     verdict: LoadVerdict
     """ok; violated: a guarantee of Kafka does not hold; lost: acknowledged records are missing,
-    which can happen with acks=1; incomplete: not everything could be checked; untested: nothing
-    was wrong, but fewer than `min_faults` faults were triggered."""
+    in the load's topic or in a user's; outage: an outage was longer than `--max-outage`;
+    incomplete: not everything could be checked; untested: nothing was wrong, but fewer than
+    `min_faults` faults were triggered."""
     load: LoadSettings
     records_per_s: float
     """Acknowledged records per second; with acks=0, sent records."""
@@ -223,8 +227,14 @@ class LoadReport(msgspec.Struct, frozen=True, kw_only=True):
     failed_steps: list[str] = []
     """The steps of a scenario that make its run incomplete, each with its error."""
     other_topics: TopicImpact | None = None
-    """What the faults of `kill-broker` or `chaos run` have done to the other topics. It never
-    changes the verdict."""
+    """What the faults of `kill-broker` or `chaos run` have done to the other topics."""
+    load_verdict: LoadVerdict | None = None
+    """The verdict without `other_topics`, if they have changed it."""
+
+    @property
+    def of_load(self) -> LoadReport:
+        """The report with the verdict about the load alone."""
+        return replace(self, verdict=self.load_verdict or self.verdict, load_verdict=None)
 
     @property
     def has_begun(self) -> bool:
@@ -256,6 +266,8 @@ class LoadReport(msgspec.Struct, frozen=True, kw_only=True):
         """Why the verdict is incomplete, in at least one text; empty for any other verdict."""
         if self.verdict != "incomplete":
             return []
+        if self.load_verdict is not None and self.other_topics is not None:
+            return [impact_sentence(self.other_topics)]
         if not self.sent:
             return ["no record was sent", *self.notes]
         reasons = [*self.failed_steps, *self.notes]
@@ -279,6 +291,14 @@ def with_fault_count(
     if report.verdict == "ok" and count < min_faults:
         report = replace(report, verdict="untested")
     return replace(report, faults_struck=count, min_faults=min_faults, has_program=has_program)
+
+
+def with_impact(report: LoadReport, impact: TopicImpact) -> LoadReport:
+    """Return the report with what has happened to the other topics. The worse verdict counts."""
+    report = replace(report, other_topics=impact)
+    if SEVERITIES.index(impact.verdict) > SEVERITIES.index(report.verdict):
+        return replace(report, verdict=impact.verdict, load_verdict=report.verdict)
+    return report
 
 
 def make_empty_report(plan: LoadPlan, cluster: str, reason: str) -> LoadReport:

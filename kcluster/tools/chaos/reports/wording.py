@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 
 from kcluster.basics.wording import duration_text, pluralize
+from kcluster.observe.impact_texts import impact_sentence
 from kcluster.tools.chaos.load.service_gaps import SERVICE_MS, OutageSummary
 from kcluster.tools.chaos.load_checks.anomaly_causes import OF_SHARE_GROUPS, WORDS
 from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport, ShareCounts
@@ -62,11 +63,28 @@ def as_json(report: LoadReport) -> dict[str, object]:
 def describe_exit(code: int | None) -> str:
     """Describe how the user's program exited. `code` is None if it had to be stopped."""
     if code is None:
-        return "the program still ran at the end, and was stopped"
+        return "the program still ran at the end and was stopped, so its result is unknown"
     return f"the program exited with code {code}"
 
 
 def verdict_sentence(report: LoadReport) -> str:
+    of_load = _load_sentence(report.of_load)
+    if of_others := other_topics_sentence(report):
+        return f"{of_others}; in topic {report.load.topic}, {of_load}"
+    return of_load
+
+
+def other_topics_sentence(report: LoadReport) -> str:
+    return "" if report.other_topics is None else impact_sentence(report.other_topics)
+
+
+def counts_prefix(report: LoadReport) -> str:
+    """Return the words that keep the counts of the load from being read as those of all topics."""
+    has_losses = report.other_topics is not None and bool(report.other_topics.losses)
+    return f"in topic {report.load.topic}: " if has_losses else ""
+
+
+def _load_sentence(report: LoadReport) -> str:
     match report.verdict:
         case "untested":
             return "no acknowledged record is missing, but too few faults were triggered"
@@ -121,7 +139,7 @@ def _describe_unchecked(report: LoadReport) -> str:
 
 def unchecked_records_note(report: LoadReport) -> str:
     """Return why a loss could have gone unnoticed in a whole partition, or "" if it could not."""
-    if report.verdict in ("ok", "untested"):
+    if report.of_load.verdict in ("ok", "untested"):
         return ""
     if report.lacks_acknowledgements:
         return "no record was acknowledged"
@@ -140,6 +158,14 @@ def replicas_read_note(report: LoadReport) -> str:
 def kill_verdict(report: LoadReport, kills: str, failure: str = "") -> str:
     """Return the line with which the report of `kill-broker --check` begins. `kills` counts them,
     as in "3 kills". `failure` is `KillResult.failure`."""
+    of_load = _kill_verdict_of_load(report.of_load, kills, failure)
+    if of_others := other_topics_sentence(report):
+        is_incomplete = report.verdict == "incomplete"
+        return f"{'incomplete: ' if is_incomplete else ''}{of_others}; {of_load}"
+    return of_load
+
+
+def _kill_verdict_of_load(report: LoadReport, kills: str, failure: str) -> str:
     if not report.has_begun:
         return f"incomplete: nothing was checked, because {report.notes[0]}"
     count = pluralize(report.acknowledged, "record")
@@ -156,9 +182,9 @@ def kill_verdict(report: LoadReport, kills: str, failure: str = "") -> str:
     if report.lost:
         return f"{report.lost:,} lost of {records}; {writers}"
     if report.verdict != "incomplete":
-        return f"{verdict_sentence(report)}: {records}; {writers}"
+        return f"{_load_sentence(report)}: {records}; {writers}"
     if report.lacks_acknowledgements:
-        return f"incomplete: {verdict_sentence(report)} in {topic}; {writers}"
+        return f"incomplete: {_load_sentence(report)} in {topic}; {writers}"
     return f"incomplete, as {_describe_unchecked(report)}: no loss found in {records}; {writers}"
 
 

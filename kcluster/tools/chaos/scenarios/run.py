@@ -37,8 +37,8 @@ from kcluster.supervisor_client.find import recorded_cluster
 from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan
 from kcluster.tools.chaos.load_checks.client_hazards import ProducerConnectionWatcher, find_hazards
 from kcluster.tools.chaos.reports import last_verdict
-from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport
-from kcluster.tools.chaos.reports.wording import as_json, describe_exit
+from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport, with_impact
+from kcluster.tools.chaos.reports.wording import as_json, describe_exit, verdict_sentence
 from kcluster.tools.chaos.scenarios.scenario import Scenario
 from kcluster.tools.chaos.scenarios.steps import StepRunner, load_valid_scenario
 
@@ -156,7 +156,7 @@ def run_scenario(
         )
         load.stop_and_drain()
         report = load.check_and_report(end.at_ms, has_program=program is not None, is_final=False)
-        report = replace(report, other_topics=impact_watch.examine(own_topics=[TOPIC]))
+        impact = impact_watch.examine([TOPIC], options.max_outage_ms)
         report = _with_step_results(report, steps, len(scenario.steps), has_lasted=has_lasted)
         if program is not None:
             report = with_program_result(
@@ -164,6 +164,7 @@ def run_scenario(
             )
             report = replace(report, program_warnings=find_hazards(cluster, watch))
         load.publish_verdict(report)
+        report = with_impact(report, impact)
         if problem := last_verdict.save_report(report, cluster.name, None):
             on_progress(problem)
     return report
@@ -171,10 +172,11 @@ def run_scenario(
 
 def run_scenario_to_json(
     options: ScenarioOptions, on_progress: Callable[[Progress], None], interrupts: Interrupts
-) -> dict[str, object]:
-    """Call `run_scenario`, and return its report as a dict with the values of the JSON output."""
+) -> tuple[dict[str, object], str]:
+    """Call `run_scenario`. Return its report as a dict with the values of the JSON output, and the
+    sentence of its verdict."""
     report = run_scenario(options, on_progress, interrupts)
-    return dict(msgspec.to_builtins(as_json(report)))
+    return dict(msgspec.to_builtins(as_json(report))), verdict_sentence(report)
 
 
 def _open_cluster(
@@ -290,10 +292,7 @@ def with_program_result(
         report = replace(report, verdict="violated", anomalies=anomalies)
     elif topics:
         names = ", ".join(topics[:TOPICS_NAMED]) + (", ..." if len(topics) > TOPICS_NAMED else "")
-        notes.append(
-            f"topics of the program ({names}): all replicas are equal and undamaged; only the"
-            " program knows which records were acknowledged"
-        )
+        notes.append(f"topics of the program ({names}): all replicas are equal and undamaged")
     else:
         notes.append("the program has no topic in this cluster, so it may have used another one")
     return replace(report, notes=[*notes, describe_exit(code)], program_exit_code=code)

@@ -14,7 +14,7 @@ from kcluster.basics.clock import wall_ms
 from kcluster.basics.interpreter import child_environment, python_command
 from kcluster.cluster.operations.repair import repair
 from kcluster.cluster.process_connections import ProcessConnections
-from kcluster.errors import InvalidInput, NotFound, UsageError
+from kcluster.errors import EXIT_CHECK_FAILED, InvalidInput, NotFound, UsageError
 from kcluster.observe.event_traces import Died, trace_of
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.datadir.journal import last_events
@@ -265,6 +265,8 @@ class StepRunner:
                     limit_s = time.monotonic() + END_S
                 if limit_s is not None and time.monotonic() > limit_s:
                     process.kill()
+        if process.returncode == EXIT_CHECK_FAILED:
+            return None  # The command has done its work, and the run has a check of its own.
         return _step_error(refused, process.returncode)
 
     def close(self) -> None:

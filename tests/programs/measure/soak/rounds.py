@@ -141,7 +141,7 @@ class Rounds:
         finally:
             load.stop_and_drain()
         report = load.check_and_report()
-        if exit_code(report):
+        if exit_code(report.verdict):
             examples = {kind: anomaly.examples[0] for kind, anomaly in report.anomalies.items()}
             raise Broken(f"the load of {topic} is {report.verdict}: {examples} {report.notes}")
 

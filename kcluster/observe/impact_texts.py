@@ -1,0 +1,251 @@
+"""Describes what the faults of a run have done to the topics of a cluster. No I/O.
+
+    clicks lost 3,608 acknowledged records (clicks-0, offsets 63 to 3670): the replicas that ...
+    orders-0 had no leader for 6.1 s: only 1 replica; a replication factor of 2 would have ...
+
+The short form names each topic once for its losses, and once for its outages. The wide form leaves
+out no partition.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from typing import Final, Literal, NamedTuple, TypeVar
+
+from kcluster.basics.partitions import (
+    OFFSETS_TOPIC,
+    SHARE_STATE_TOPIC,
+    TRANSACTIONS_TOPIC,
+    TopicPartition,
+)
+from kcluster.basics.wording import (
+    duration_text,
+    format_duration,
+    join_truncated,
+    join_with_and,
+    pluralize,
+)
+from kcluster.observe.timeline.partitions import OutageState
+from kcluster.observe.topic_impact import (
+    NOT_FENCED,
+    SIMILAR_MS,
+    ReportedLoss,
+    ReportedOutage,
+    TopicImpact,
+    is_users_topic,
+)
+
+NAMES_MAX: Final = 3
+"""A short line with more partitions than this names their topics instead."""
+
+PHRASES: Final[dict[OutageState, str]] = {
+    "no_leader": "had no leader",
+    "below_min_isr": "refused writes with acks=all",
+    "dead_isr_member": "waited for a dead member of the ISR",
+}
+
+SERVICES: Final = {
+    OFFSETS_TOPIC: ("groups", "commit"),
+    TRANSACTIONS_TOPIC: ("transactions", "end"),
+    SHARE_STATE_TOPIC: ("share groups", "acknowledge records"),
+}
+"""Who depends on each internal topic, and for what."""
+
+T = TypeVar("T")
+
+
+class ImpactLine(NamedTuple):
+    text: str
+    mark: Literal["wrong", "warning", ""]
+    """A line is wrong if it fails the check."""
+
+
+def describe_impact(
+    impact: TopicImpact, *, has_own_topic: bool, is_wide: bool = False
+) -> list[ImpactLine]:
+    """Return the lines of the report, the worst first. `has_own_topic` says that the run has
+    written to a topic, which the report leaves out."""
+    losses = list(describe_losses(impact, is_wide=is_wide))
+    lines = [*losses, *describe_outages(impact, is_wide=is_wide)]
+    other = "other " if has_own_topic else ""
+    if impact.unknown:
+        what = "had outages" if impact.are_losses_known else "had outages or lost records"
+        text = f"it is unknown whether {other}topics {what}: {impact.unknown}"
+        return [*lines, ImpactLine(text, "warning")]
+    if not lines:
+        is_long = impact.longest_failover_ms >= SIMILAR_MS
+        time = f", of up to {duration_text(impact.longest_failover_ms)}" if is_long else ""
+        notes = [f"no {other}topic had more than an ordinary failover{time}"]
+    else:
+        notes = ["these times do not include the retries of clients"] if impact.outages else []
+    if notes := [*notes, *impact.limits]:
+        lines.append(ImpactLine("; ".join(notes), ""))
+    return lines
+
+
+def impact_sentence(impact: TopicImpact) -> str:
+    """Say why the other topics keep a check from passing; "" if they do not."""
+    losses = [loss for loss in impact.losses if is_users_topic(loss.topic)]
+    certain = [loss for loss in losses if loss.is_certain]
+    topics = join_truncated(sorted({loss.topic for loss in certain or losses}), NAMES_MAX)
+    limit = f"--max-outage {format_duration(impact.max_outage_ms or 0)}"
+    match impact.verdict:
+        case "lost":
+            records = pluralize(sum(loss.records for loss in certain), "acknowledged record")
+            return f"{records} lost in {topics}"
+        case "outage":
+            longest_ms = max(outage.duration_ms for outage in impact.outages)
+            return f"an outage of {duration_text(longest_ms)} exceeded {limit}"
+        case "incomplete" if losses:
+            return f"{topics} may have lost acknowledged records"
+        case "incomplete" if impact.unknown:
+            return f"the other topics could not be examined: {impact.unknown}"
+        case "incomplete":
+            return f"an outage is not over, so it may still exceed {limit}"
+    return ""
+
+
+def _group(items: Iterable[T], key: Callable[[T], Hashable]) -> Iterable[list[T]]:
+    groups: dict[Hashable, list[T]] = {}
+    for item in items:
+        groups.setdefault(key(item), []).append(item)
+    return groups.values()
+
+
+def partition_or_topic_names(partitions: Iterable[TopicPartition], *, is_wide: bool) -> str:
+    """Name all these partitions or, if they are many, all their topics."""
+    ordered = sorted(set(partitions))
+    if is_wide or len(ordered) <= NAMES_MAX:
+        return join_with_and(str(tp) for tp in ordered)
+    topics = join_with_and(dict.fromkeys(tp.topic for tp in ordered))
+    return f"{pluralize(len(ordered), 'partition')} of {topics}"
+
+
+def _explanation(reason: str, prevention: str) -> str:
+    return f"{reason}; {prevention} would have prevented this" if prevention else reason
+
+
+# --- losses -------------------------------------------------------------------------------
+
+
+def describe_losses(impact: TopicImpact, *, is_wide: bool) -> Iterator[ImpactLine]:
+    """Yield the certain losses of users' topics first."""
+    ordered = sorted(
+        impact.losses, key=lambda it: (not is_users_topic(it.topic), not it.is_certain, it.tp)
+    )
+    for losses in _group(ordered, lambda it: (it.topic, it.is_certain, it.reason, it.prevention)):
+        first = losses[0]
+        explanation = _explanation(first.reason, first.prevention)
+        if not first.is_certain:
+            names = partition_or_topic_names((loss.tp for loss in losses), is_wide=is_wide)
+            yield ImpactLine(
+                f"{names} may have lost acknowledged records: {explanation}", "warning"
+            )
+            continue
+        records = pluralize(sum(loss.records for loss in losses), "acknowledged record")
+        places = [_describe_offsets(loss) for loss in losses]
+        if not is_wide and len(places) > NAMES_MAX:
+            places[NAMES_MAX:] = [f"{len(places) - NAMES_MAX:,} more with -o wide"]
+        text = f"{first.topic} lost {records} ({'; '.join(places)}): {explanation}"
+        yield ImpactLine(text, "wrong" if is_users_topic(first.topic) else "warning")
+
+
+def _describe_offsets(loss: ReportedLoss) -> str:
+    if loss.records == 1:
+        return f"{loss.tp}, offset {loss.first_offset}"
+    return f"{loss.tp}, offsets {loss.first_offset} to {loss.last_offset}"
+
+
+# --- outages ------------------------------------------------------------------------------
+
+
+def describe_outages(impact: TopicImpact, *, is_wide: bool) -> Iterator[ImpactLine]:
+    """Yield what groups and transactions could not do, then the outages of users' topics. Among
+    these, those that still last come first, and then the longest ones."""
+    ordered = sorted(
+        impact.outages,
+        key=lambda it: (
+            it.topic not in SERVICES,
+            not is_users_topic(it.topic),
+            it.is_over,
+            -it.duration_ms,
+        ),
+    )
+    units = _group(ordered, (lambda it: (it.tp, _kind(it))) if is_wide else lambda it: it.topic)
+    lines: list[list[ReportedOutage]] = []
+    newest: dict[Hashable, list[ReportedOutage]] = {}
+    for outages in units:
+        worst = outages[0]
+        service = worst.topic if worst.topic in SERVICES else is_users_topic(worst.topic)
+        key = service, _kind(worst), _is_uniform(outages), _most_repeats(outages)
+        if key not in newest or newest[key][0].duration_ms - worst.duration_ms >= SIMILAR_MS:
+            newest[key] = []
+            lines.append(newest[key])
+        newest[key] += outages
+    for outages in lines:
+        is_too_long = any(map(impact.is_too_long, outages))
+        text = _describe_outages(outages, is_wide=is_wide)
+        yield ImpactLine(text, "wrong" if is_too_long else "warning")
+
+
+def _describe_outages(outages: Sequence[ReportedOutage], *, is_wide: bool) -> str:
+    """Describe the outages of one line by the first one, which is the worst."""
+    worst = outages[0]
+    partitions = {outage.tp for outage in outages}
+    subject = partition_or_topic_names(partitions, is_wide=is_wide)
+    longest_ms = max(outage.duration_ms for outage in outages)
+    is_uniform = _is_uniform(outages)
+    time = f"for {'' if is_uniform else 'up to '}{duration_text(longest_ms)}"
+    remarks = []
+    if worst.topic in SERVICES:
+        users, action = SERVICES[worst.topic]
+        some = "some " if len(partitions) < worst.topic_partitions else ""
+        text = f"{some}{users} could not {action} {time}"
+        remarks += [subject] if is_wide else []
+    elif is_uniform:
+        states = _main_states(worst).items()
+        effect = ", then ".join(f"{PHRASES[state]} for {duration_text(ms)}" for state, ms in states)
+        text = f"{subject} {effect}"
+    else:
+        text = f"{subject} took no writes {time}"
+    if worst.began_earlier:
+        remarks.append("began before this run")
+    if (repeats := _most_repeats(outages)) > 1:
+        remarks.append(f"the longest of {repeats} outages")
+    if not worst.is_over:
+        remarks.append("not over yet")
+    if remarks:
+        text += f" ({', '.join(remarks)})"
+    if worst.failover_ms < SIMILAR_MS or worst.reason == NOT_FENCED:
+        return f"{text}: {_explanation(worst.reason, worst.prevention)}"
+    failover = duration_text(worst.failover_ms)
+    if worst.prevention:
+        return f"{text}: {worst.reason}; {worst.prevention} would have shortened this to {failover}"
+    until = "until the fencing (broker.session.timeout.ms)"
+    return f"{text}: {worst.reason}; {failover} of it passed {until}"
+
+
+def _kind(outage: ReportedOutage) -> Hashable:
+    states = tuple(_main_states(outage))
+    return outage.is_over, outage.began_earlier, outage.reason, outage.prevention, states
+
+
+def _is_uniform(outages: Sequence[ReportedOutage]) -> bool:
+    """Whether the worst outages of all these partitions are of one kind, and about equally long."""
+    worst = [of_partition[0] for of_partition in _group(outages, lambda it: it.tp)]
+    times_ms = [outage.duration_ms for outage in worst]
+    return len(set(map(_kind, worst))) == 1 and max(times_ms) - min(times_ms) < SIMILAR_MS
+
+
+def _most_repeats(outages: Sequence[ReportedOutage]) -> int:
+    return max(map(len, _group(outages, lambda it: it.tp)))
+
+
+def _main_states(outage: ReportedOutage) -> dict[OutageState, int]:
+    """Return the states that are worth naming, with their times. The longest state also gets the
+    times of those that are left out."""
+    times_ms = outage.ms_by_state
+    longest = max(times_ms, key=lambda state: times_ms[state])
+    main = {state: ms for state, ms in times_ms.items() if ms >= SIMILAR_MS or state == longest}
+    main[longest] += outage.duration_ms - sum(main.values())
+    return main
