@@ -113,6 +113,7 @@ nav:
       - internals/architecture.md
       - internals/invariants.md
       - internals/portions.md
+      - internals/timeline.md
       - internals/simulator.md
       - internals/benchmarks.md
       - internals/contributing.md

@@ -644,10 +644,11 @@ class Cluster:
         """Break the cluster by a scenario of `kcluster chaos ls` or a file, for `duration` seconds.
 
         Returns at once, or raises UsageError if the scenario cannot begin. Its end raises
-        CheckFailed if a topic has lost acknowledged records, or a partition has taken no writes for
-        more than `max_outage` seconds, and Unhealthy if fewer than `min_faults` faults were
-        triggered; `report` has the verdict anyway. `repair` and `reset` end the scenario. If the
-        program exits first, the process of the scenario repairs the cluster and exits."""
+        CheckFailed if a topic has lost acknowledged records, or an outage in the report is longer
+        than `max_outage` seconds; ordinary failovers and failing requests are no such outages. It
+        raises Unhealthy if fewer than `min_faults` faults were triggered; `report` has the verdict
+        anyway. `repair` and `reset` end the scenario. If the program exits
+        first, the process of the scenario repairs the cluster and exits."""
         scenario_run = Chaos(self.name, str(scenario), duration, seed, min_faults, max_outage)
         self._scenarios += (scenario_run,)
         return scenario_run

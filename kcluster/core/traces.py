@@ -97,6 +97,9 @@ class FirstCommitted(PartitionTrace, frozen=True):
 class BecameFollower(PartitionTrace, frozen=True):
     leader_epoch: int
     leader: int
+    log_start_offset: int = -1
+    log_end_offset: int = -1
+    """The end of its log before any truncation. Both offsets are -1 if the journal lacks them."""
 
 
 class FellBehind(PartitionTrace, frozen=True):
@@ -210,8 +213,6 @@ class Truncated(PartitionTrace, frozen=True):
 
     from_offset: int
     to_offset: int
-    log_start_offset: int = -1
-    """The follower's log start offset before; -1 if the journal lacks it."""
 
 
 class LogReset(PartitionTrace, frozen=True):
@@ -227,8 +228,6 @@ class LogReset(PartitionTrace, frozen=True):
     """Why the follower starts over although its leader has all its offsets: "lacks start", "missed
     removals" of tombstones or markers, "lost compacted" records, or "damaged files". Otherwise it
     is empty."""
-    log_start_offset: int = -1
-    """The follower's log start offset before; -1 if the journal lacks it."""
 
 
 class SegmentRolled(PartitionTrace, frozen=True):

@@ -85,7 +85,7 @@ def describe_impact(
 
 def impact_sentence(impact: TopicImpact) -> str:
     """Say why the other topics keep a check from passing; "" if they do not."""
-    losses = [loss for loss in impact.losses if is_users_topic(loss.topic)]
+    losses = [loss for loss in impact.losses if loss.is_of_user]
     certain = [loss for loss in losses if loss.is_certain]
     topics = join_truncated(sorted({loss.topic for loss in certain or losses}), NAMES_MAX)
     limit = f"--max-outage {format_duration(impact.max_outage_ms or 0)}"
@@ -130,9 +130,7 @@ def _explanation(reason: str, prevention: str) -> str:
 
 def describe_losses(impact: TopicImpact, *, is_wide: bool) -> Iterator[ImpactLine]:
     """Yield the certain losses of users' topics first."""
-    ordered = sorted(
-        impact.losses, key=lambda it: (not is_users_topic(it.topic), not it.is_certain, it.tp)
-    )
+    ordered = sorted(impact.losses, key=lambda it: (not it.is_of_user, not it.is_certain, it.tp))
     for losses in _group(ordered, lambda it: (it.topic, it.is_certain, it.reason, it.prevention)):
         first = losses[0]
         explanation = _explanation(first.reason, first.prevention)
@@ -147,10 +145,12 @@ def describe_losses(impact: TopicImpact, *, is_wide: bool) -> Iterator[ImpactLin
         if not is_wide and len(places) > NAMES_MAX:
             places[NAMES_MAX:] = [f"{len(places) - NAMES_MAX:,} more with -o wide"]
         text = f"{first.topic} lost {records} ({'; '.join(places)}): {explanation}"
-        yield ImpactLine(text, "wrong" if is_users_topic(first.topic) else "warning")
+        yield ImpactLine(text, "wrong" if first.is_of_user else "warning")
 
 
 def _describe_offsets(loss: ReportedLoss) -> str:
+    if loss.first_offset < 0:
+        return str(loss.tp)
     if loss.records == 1:
         return f"{loss.tp}, offset {loss.first_offset}"
     return f"{loss.tp}, offsets {loss.first_offset} to {loss.last_offset}"
@@ -160,14 +160,13 @@ def _describe_offsets(loss: ReportedLoss) -> str:
 
 
 def describe_outages(impact: TopicImpact, *, is_wide: bool) -> Iterator[ImpactLine]:
-    """Yield what groups and transactions could not do, then the outages of users' topics. Among
-    these, those that still last come first, and then the longest ones."""
+    """Yield what groups and transactions could not do, then the outages of users' topics, the
+    longest first."""
     ordered = sorted(
         impact.outages,
         key=lambda it: (
             it.topic not in SERVICES,
             not is_users_topic(it.topic),
-            it.is_over,
             -it.duration_ms,
         ),
     )
@@ -177,7 +176,8 @@ def describe_outages(impact: TopicImpact, *, is_wide: bool) -> Iterator[ImpactLi
     for outages in units:
         worst = outages[0]
         service = worst.topic if worst.topic in SERVICES else is_users_topic(worst.topic)
-        key = service, _kind(worst), _is_uniform(outages), _most_repeats(outages)
+        is_over = all(outage.is_over for outage in outages)
+        key = service, is_over, _kind(worst), _is_uniform(outages), _most_repeats(outages)
         if key not in newest or newest[key][0].duration_ms - worst.duration_ms >= SIMILAR_MS:
             newest[key] = []
             lines.append(newest[key])
@@ -212,7 +212,7 @@ def _describe_outages(outages: Sequence[ReportedOutage], *, is_wide: bool) -> st
         remarks.append("began before this run")
     if (repeats := _most_repeats(outages)) > 1:
         remarks.append(f"the longest of {repeats} outages")
-    if not worst.is_over:
+    if not all(outage.is_over for outage in outages):
         remarks.append("not over yet")
     if remarks:
         text += f" ({', '.join(remarks)})"

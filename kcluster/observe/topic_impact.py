@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final, Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
@@ -70,7 +71,14 @@ class ReportedLoss(msgspec.Struct, frozen=True, kw_only=True):
     records: int = 0
     """The number of lost offsets, including those of transaction markers; 0 if it is not known."""
     first_offset: int = -1
+    """With `last_offset`, the lost offsets; -1 if they are not known."""
     last_offset: int = -1
+    is_left_over: bool = False
+    """Whether the topic is `load`, and had only records of kcluster's own loads."""
+
+    @property
+    def is_of_user(self) -> bool:
+        return is_users_topic(self.topic) and not self.is_left_over
 
     @property
     def tp(self) -> TopicPartition:
@@ -100,7 +108,7 @@ class TopicImpact(msgspec.Struct, frozen=True, kw_only=True):
     def verdict(self) -> Literal["ok", "lost", "outage", "incomplete"]:
         """The check passes only if all topics of users are known to be whole, and all outages are
         known to have been short enough."""
-        losses = [loss for loss in self.losses if is_users_topic(loss.topic)]
+        losses = [loss for loss in self.losses if loss.is_of_user]
         if any(loss.is_certain for loss in losses):
             return "lost"
         if any(map(self.is_too_long, self.outages)):
@@ -171,10 +179,14 @@ def explain_conditions(
 
 
 def find_losses(
-    timeline: Timeline, snapshot: ClusterSnapshot, since_ms: int, setting_of: TopicSetting
+    timeline: Timeline,
+    before: ClusterSnapshot,
+    snapshot: ClusterSnapshot,
+    since_ms: int,
+    setting_of: TopicSetting,
 ) -> Iterator[ReportedLoss]:
     """Yield the certain and possible losses since this wall clock time, at which the timeline
-    begins. `snapshot` is the state after its last event."""
+    begins with the state `before`. `snapshot` is the state after its last event."""
     found = timeline.losses.losses()
     running = {broker.id for broker in snapshot.brokers if broker.state == "running"}
     for partition in snapshot.partitions:
@@ -194,8 +206,11 @@ def find_losses(
             pending = Loss(at_ms=since_ms, source="", leader_epoch=-1, in_sync=in_sync)
             pending.has_lost_power = True
             losses = [*losses, pending]
-        for loss in losses:
-            yield _report_loss(partition, loss, setting_of)
+        reported = [_report_loss(partition, loss, setting_of) for loss in losses]
+        counts = [it.lost_records.get(topic, {}).get(index, 0) for it in (before, snapshot)]
+        if reported and counts[1] > counts[0] and not any(it.is_certain for it in reported):
+            reported[0] = replace(reported[0], is_certain=True, records=counts[1] - counts[0])
+        yield from reported
 
 
 def _report_loss(partition: PartitionStatus, loss: Loss, setting_of: TopicSetting) -> ReportedLoss:

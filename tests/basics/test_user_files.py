@@ -47,7 +47,7 @@ READ_NO_FILE_OF_A_USER = {
         processes/datadir/certificate_authority.py processes/datadir/certificates.py
         processes/datadir/journal.py processes/datadir/log_histories.py
         processes/datadir/snapshot_files.py processes/datadir/snapshot_sizes.py
-        processes/datadir/workdir.py
+        processes/datadir/workdir.py processes/supervisor/power_failure.py
         processes/servers/shutdown_marker.py processes/supervisor/startup.py registry/access.py
         registry/formats/protobuf_compiler.py registry/formats/protobuf_schema.py
         sim/mutants/catalog.py sim/results.py sim/runner.py supervisor_client/cluster_file.py

@@ -74,7 +74,7 @@ def test_each_format_has_the_exit_code_of_the_program_when_records_were_lost(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     report = with_program_result(lost(is_promised=False), 3, [], [])
-    assert (exit_code(report), report.program_exit_code) == (11, 3)
+    assert (exit_code(report.verdict), report.program_exit_code) == (11, 3)
     assert report.notes[-1] == "the program exited with code 3"
     assert failed_cases(report) == ["no acknowledged record is lost", junit.PROGRAM]
     assert 'exit code of the program</dt><dd class="bad">3' in html_page.render_html(report)
@@ -106,7 +106,7 @@ def test_each_format_says_first_how_many_faults_struck(
         print_verdict(report, output_format)
         return capsys.readouterr().out
 
-    assert (exit_code(report), report.verdict) == (code, "untested" if code else "ok")
+    assert (exit_code(report.verdict), report.verdict) == (code, "untested" if code else "ok")
     assert shown(VerdictFormat.TABLE).startswith(warning + text)
     fields = json.loads(shown(VerdictFormat.JSON))
     assert list(fields.items())[1] == ("faults_struck", struck)
@@ -125,7 +125,7 @@ def test_each_format_says_first_how_many_faults_struck(
 
 def test_too_few_faults_do_not_hide_lost_records() -> None:
     report = with_fault_count(lost(), 0, 1, has_program=False)
-    assert (report.verdict, exit_code(report)) == ("violated", 11)
+    assert (report.verdict, exit_code(report.verdict)) == ("violated", 11)
     assert failed_cases(report) == [junit.FAULTS, "no acknowledged record is lost"]
 
 
@@ -137,7 +137,10 @@ def test_the_verdict_says_when_the_program_has_no_topic_in_the_cluster() -> None
 
 def test_a_program_that_was_stopped_has_not_failed() -> None:
     report = with_program_result(small(), None, [], [])
-    assert report.notes[-1] == "the program still ran at the end, and was stopped"
+    assert (
+        report.notes[-1]
+        == "the program still ran at the end and was stopped, so its result is unknown"
+    )
     assert failed_cases(report) == []
     [suite] = ET.fromstring(junit.render_junit(with_fault_count(report, 1, 0, has_program=True)))
     assert (suite[-1].get("name"), suite[-1][0].tag) == (junit.PROGRAM, "skipped")
@@ -145,7 +148,7 @@ def test_a_program_that_was_stopped_has_not_failed() -> None:
 
 def test_damage_in_a_topic_of_the_program_is_part_of_the_verdict() -> None:
     report = with_program_result(small(), 0, ["theirs"], ["theirs-0 on broker 2: bad CRC"])
-    assert (report.verdict, exit_code(report)) == ("violated", 11)
+    assert (report.verdict, exit_code(report.verdict)) == ("violated", 11)
     assert failed_cases(report) == ["replicas do not differ"]
     assert "theirs-0 on broker 2: bad CRC" in html_page.render_html(report)
 

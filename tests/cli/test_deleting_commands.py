@@ -173,7 +173,7 @@ def test_a_scenario_file_does_not_run_on_the_cluster_of_another_project(
 ) -> None:
     write_file(tmp_path / "billing" / "mine.toml")
     monkeypatch.setenv("KCLUSTER_CLUSTER", "dev")
-    assert REFUSAL in run("chaos run mine.toml", "billing")
+    assert "the scenario gets a new cluster" in run("chaos run mine.toml", "billing")
     assert REFUSAL not in run("chaos run mine.toml -c dev", "billing")
 
 

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import os
-import pty
 import shlex
 import subprocess
 import sys
@@ -32,7 +30,6 @@ from tests.cluster.test_shared_projects import (
     run,
     values,
 )
-from tests.support.commands import program
 from tests.support.forked_python import python
 
 __all__ = ["_folder"]
@@ -209,17 +206,6 @@ def test_the_file_of_a_parent_directory_is_named_and_not_used(monkeypatch, caplo
     assert note in caplog.text
 
 
-def test_on_a_terminal_a_scenario_asks_before_it_breaks_the_cluster_of_the_variable() -> None:
-    assert run(UP).returncode == 0
-    keyboard, terminal = pty.openpty()
-    os.write(keyboard, b"n\n")
-    words = [*program(), "chaos", "run", "kill-leader"]
-    done = subprocess.run(words, stdin=terminal, capture_output=True, text=True, check=False)
-    os.close(keyboard)
-    os.close(terminal)
-    assert (done.returncode, "was left alone" in done.stderr, partitions()) == (1, True, {})
-
-
 RENAMED = {
     "cluster": "name", "dir": "directory", "topic": "topics", "for_time": "duration",
     "signal_name": "signal", "random_one": "random", "coordinator": "controller", "between": "left",
@@ -232,7 +218,7 @@ RENAMED = {
         # A Cluster ends with its program, and is ephemeral unless it has a directory.
         ("up", Cluster, "detach no_tui attached ephemeral no_auth dry_run"),
         # A loop repeats a kill, and `Cluster.chaos` has a checked load.
-        ("kill-broker", Cluster.kill, "times interval check"),
+        ("kill-broker", Cluster.kill, "times interval check max_outage dry_run"),
         # These methods take ids, which a program can choose at random.
         ("pause-broker", Cluster.pause, "random_one"),
         ("start-broker", Cluster.start, "random_one"),

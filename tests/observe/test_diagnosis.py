@@ -274,5 +274,5 @@ def test_a_leader_that_awaits_the_dead_coordinator_serves_nobody() -> None:
 def test_too_few_replicas_for_min_isr_are_a_problem_that_holds_up_no_recovery() -> None:
     snapshot = cluster(min_isr=4)
     assert snapshot.problems == ["1 partition with fewer replicas than min.insync.replicas"]
-    assert "lower min.insync.replicas of t or add replicas" in advice(snapshot)
+    assert "add replicas to t, or lower min.insync.replicas and risk a loss" in advice(snapshot)
     assert without_topic_problems(snapshot).is_healthy

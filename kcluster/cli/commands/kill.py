@@ -36,7 +36,7 @@ from kcluster.cli.framework.options import (
     optional_ms,
     parse_duration_ms,
 )
-from kcluster.cli.framework.parameters import flag, option
+from kcluster.cli.framework.parameters import flag, option, value_source
 from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.signal_handlers import catch_interrupts
 from kcluster.cli.framework.traits import traits
@@ -155,7 +155,8 @@ def kill_broker(
     that had more than an ordinary failover, with the reason. The exit code is then 11 if one of
     your topics has lost acknowledged records, an outage was longer than --max-outage, or --check
     finds lost, duplicated or reordered records, whatever else has failed. It is 10 when the check
-    is incomplete, for example because a broker stays down.
+    is incomplete, for example because a broker stays down. With --power-loss or --max-outage,
+    --times and --restart-after together imply --wait recovered.
 
     After a silent kill, the broker cannot register again until its session has ended. A restart of
     the coordinator begins that session anew; a restart of the cluster or a restored snapshot ends
@@ -196,11 +197,14 @@ def kill_broker(
     )
     max_outage_ms = optional_ms(max_outage)
     has_summary = check or times > 1
-    has_impact = has_summary or plan.until == "recovered"
+    has_impact = check or plan.until == "recovered" or value_source(context, "times") != "DEFAULT"
     if max_outage_ms is not None and not has_impact:
         what = "--max-outage needs --check, --times or --wait recovered"
         hint = "kcluster kill-broker 2 --wait recovered --max-outage 5s"
-        raise InvalidInput(what, "only they follow an outage to its end", hint)
+        raise InvalidInput(what, "only they examine the topics", hint)
+    needs_outcome = has_impact and not check and (power_loss or max_outage_ms is not None)
+    if needs_outcome and plan.until == "none" and plan.restart_after_ms is not None:
+        plan.until = "recovered"  # Otherwise the outcome of the last kill would never be known.
     recorded = running_cluster(cluster)
     unnoticed_ms = plan.detection_delay_ms(recorded)
     if dry_run:
@@ -221,7 +225,7 @@ def kill_broker(
             should_stop=is_over,
             before_kill=printer.before_kill,
         )
-        impact_watch = _watch_impact(connections) if has_impact else None
+        impact_watch = _watch_impact(connections, plan, cluster) if has_impact else None
         report = None
         if check:
             from kcluster.tools.chaos.kill_under_load import KillCheck
@@ -276,10 +280,14 @@ def _print_forecast(recorded: ClusterFile, plan: KillPlan, output_format: Format
     return 0
 
 
-def _watch_impact(connections: ProcessConnections) -> ImpactWatch:
+def _watch_impact(connections: ProcessConnections, plan: KillPlan, cluster: str) -> ImpactWatch:
     from kcluster.cluster.operations.impact import ImpactWatch
 
-    return ImpactWatch(connections)
+    if not plan.loses_power:  # Nothing else loses records of a topic with a load's settings.
+        return ImpactWatch(connections)
+    from kcluster.tools.chaos.load.topic_choice import left_over_topics
+
+    return ImpactWatch(connections, left_over_topics(cluster))
 
 
 def _note_kafka_failover_time(plan: KillPlan, session_ms: int) -> None:

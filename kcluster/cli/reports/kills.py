@@ -93,6 +93,10 @@ class KillPrinter:
                 self._print_count(result)
                 _print_stage_times(result)
             if impact is not None:
+                from kcluster.observe.impact_texts import impact_sentence
+
+                if sentence := impact_sentence(impact):
+                    output.print_marked_line(MARKS.get(impact.verdict, "wrong"), sentence)
                 print_impact(impact, has_own_topic=False, is_wide=is_wide)
             if self._has_summary or result.error is None:
                 self._print_cluster(result)

@@ -53,7 +53,9 @@ class _State(NamedTuple):
 class ImpactWatch:
     """Create this before the first fault. It never fails: what it cannot read is unknown."""
 
-    def __init__(self, connections: ProcessConnections) -> None:
+    def __init__(self, connections: ProcessConnections, left_over: Container[str] = ()) -> None:
+        """`left_over` are topics that have only records of earlier loads."""
+        self._left_over = left_over
         self._connections = connections
         self._before: _State | None = None
         self._error = NO_METADATA
@@ -93,8 +95,14 @@ class ImpactWatch:
         timeline = Timeline()
         timeline.begin_with(before.snapshot, self._begin_ns, self._last_seq)
         timeline.apply(events)
-        all_losses = find_losses(timeline, after.snapshot, self._begin_ms, setting_of)
-        losses = [loss for loss in all_losses if loss.topic not in own_topics]
+        all_losses = find_losses(
+            timeline, before.snapshot, after.snapshot, self._begin_ms, setting_of
+        )
+        losses = [
+            replace(loss, is_left_over=loss.topic in self._left_over)
+            for loss in all_losses
+            if loss.topic not in own_topics
+        ]
         processes = [after.snapshot.coordinator.state, *(it.state for it in after.snapshot.brokers)]
         will_be_known = set(processes) <= {"running", "starting"} and not timeline.gaps
         wait_s = OUTCOME_S if will_be_known and not all(it.is_certain for it in losses) else 0.0

@@ -71,6 +71,7 @@ def forecast_kill(
         partition
         for partition in snapshot.partitions
         if plan.loses_power and partition.isr and set(ids).issuperset(partition.isr + partition.elr)
+        if partition.leader_replica.log_end != partition.leader_replica.log_start
         if int(setting_of(partition.topic, "flush.messages")) != 1
     ]
     lossy = {partition.tp for partition in at_risk + prediction.unclean}

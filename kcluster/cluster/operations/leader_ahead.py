@@ -117,7 +117,9 @@ def kill_leader_ahead_of_isr(
             raise Unhealthy(
                 f"{tp} has no follower that is in sync, so no broker could take over",
                 f"replicas: {list(state.replicas)}, in sync: {list(state.isr)}",
-                "kcluster status --wait-healthy",
+                "kcluster status --wait-healthy"
+                if len(state.replicas) > 1
+                else f"kcluster reassign {tp.topic} --replicas 2 --wait",
             )
         # A paused broker is fenced when its last heartbeat is older than the session timeout. It
         # then leaves the ISR, and cannot lead. Brokers send three heartbeats in that time.

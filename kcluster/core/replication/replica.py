@@ -161,7 +161,8 @@ class Replica(msgspec.Struct, eq=False):
         self.follower = FollowerState(state.leader)
         if state.leader != NO_LEADER:
             incoming.follow(self)
-        turn.trace(traces.BecameFollower(*self.tp, state.leader_epoch, state.leader))
+        offsets = self.log.log_start_offset, self.log.log_end_offset
+        turn.trace(traces.BecameFollower(*self.tp, state.leader_epoch, state.leader, *offsets))
 
     def trace_isr(self, turn: Turn, before: tuple[int, ...]) -> None:
         """Add a trace for the change from the ISR `before` to the committed ISR."""
@@ -277,10 +278,9 @@ class Replica(msgspec.Struct, eq=False):
         Returns whether anything was removed. If not, the leader's response contradicts this log."""
         log = self.log
         before = log.log_end_offset
-        start = log.log_start_offset
         target = self.truncation_offset(entry)
         # The logs differ if the leader's log starts within this log and they share no epoch.
-        starts_within = start <= target < before
+        starts_within = log.log_start_offset <= target < before
         has_diverged = entry.epoch >= 0 or (starts_within and not entry.copy_cause)
         if entry.epoch < 0:
             log.truncate_fully(turn, target, producers, removed_end=entry.removed_end)
@@ -289,9 +289,9 @@ class Replica(msgspec.Struct, eq=False):
         else:
             return False
         if has_diverged:
-            turn.trace(traces.Truncated(*self.tp, before, log.log_end_offset, start))
+            turn.trace(traces.Truncated(*self.tp, before, log.log_end_offset))
         elif before or target:
-            turn.trace(traces.LogReset(*self.tp, before, target, entry.copy_cause, start))
+            turn.trace(traces.LogReset(*self.tp, before, target, entry.copy_cause))
         # INV-5 is about leaders: a follower's high watermark may fall, but not below the log start
         # (KAFKA-9491).
         bounded = min(max(log.high_watermark, log.log_start_offset), log.log_end_offset)

@@ -4,7 +4,7 @@ A record is lost if all in-sync replicas had it when the last leader stopped ser
 leader lacks it. The end of a replica's log at that time is known in one of these ways:
 
 - The supervisor has read it before a power loss damaged the log.
-- The replica was not damaged, and has returned. It then truncates its log, or fits the leader's.
+- The replica has returned undamaged, and names the end of its log when it gets its next role.
 
 Any other election chooses a replica that has all committed records (INV-12).
 """
@@ -36,6 +36,9 @@ class Loss:
     """The replicas that had all committed records when the last leader stopped serving."""
     logs: dict[int, range] = field(default_factory=dict)
     """The offsets that these replicas had then, as far as they are known."""
+    returned: dict[int, int] = field(default_factory=dict)
+    """The leader epoch of the first role that each of them got afterwards. Later events say nothing
+    about the log that it had."""
     kept_end: int | None = None
     """The end of the records that the next leader has; None until it has begun to lead."""
     has_lost_power: bool = False
@@ -67,8 +70,12 @@ class LossTimeline:
         self._before_power_losses: dict[TopicPartition, deque[ClusterEvent]] = defaultdict(
             lambda: deque(maxlen=limit)
         )
-        self._leaderships: dict[TopicPartition, ClusterEvent] = {}
-        """The last `BecameLeader` of each partition, which may arrive before its election."""
+        self._roles: dict[TopicPartition, dict[int, ClusterEvent]] = defaultdict(dict)
+        """The last role of each replica, whose event may arrive before that of the election."""
+        self._led_ns: dict[TopicPartition, int] = {}
+        """When the last leader of each partition began."""
+        self._damaged: dict[TopicPartition, set[int]] = defaultdict(set)
+        """The brokers that have found their log damaged, until they have caught up."""
 
     def apply(self, event: ClusterEvent, trace: e.EventTrace) -> None:
         tp = TopicPartition(event.topic, event.partition)
@@ -78,27 +85,31 @@ class LossTimeline:
                 # If the leader of the last such election has never led, the loss is the same.
                 if not losses or losses[-1].kept_end is not None:
                     self._begin_loss(tp, event, trace)
-            case t.BecameLeader():
-                self._leaderships[tp] = event
-                if losses:
-                    self._note_leader(losses[-1], event)
+            case t.BecameLeader() | t.BecameFollower():
+                self._roles[tp][event.process] = event
+                if isinstance(trace, t.BecameLeader):
+                    self._led_ns[tp] = event.monotonic_ns
+                for loss in losses:
+                    self._note_role(tp, loss, event)
             case e.LogAtPowerLoss():
                 self._before_power_losses[tp].append(event)
                 for loss in losses:
                     _note_power_loss(loss, event)
-            case t.Truncated() | t.LogReset():
+            case t.Truncated() if role := self._roles[tp].get(event.process):
                 for loss in losses:
-                    if loss.source == "unclean" and event.process in loss.in_sync:
-                        _note_truncation(loss, event.process, trace)
-            case t.IsrExpanded() if trace.before:
-                for loss in losses:
-                    if loss.source == "unclean":
-                        for id in loss.in_sync.intersection(trace.isr).difference(trace.before):
-                            loss.logs.setdefault(id, range(0))
+                    # The leader may have other records at the last offsets of its own log.
+                    is_first = loss.returned.get(event.process) == _role_of(role).leader_epoch
+                    if is_first and loss.kept_end is not None:
+                        loss.kept_end = min(loss.kept_end, trace.to_offset)
+            case t.IsrExpanded() if trace.before and tp in self._damaged:
+                self._damaged[tp].difference_update(trace.isr)
+            case t.Warned(kind=t.WarningKind.LOG_DAMAGED):
+                self._damaged[TopicPartition(trace.of_topic, trace.of_partition)].add(event.process)
             case t.Warned(kind=t.WarningKind.COMMITTED_TRUNCATED):
                 self._note_committed_truncation(event, trace)
             case t.TopicDeleted():
-                for table in (self._losses, self._before_power_losses, self._leaderships):
+                tables = self._losses, self._before_power_losses, self._roles, self._damaged
+                for table in (*tables, self._led_ns):
                     for other in [other for other in table if other.topic == trace.topic]:
                         del table[other]
 
@@ -111,25 +122,36 @@ class LossTimeline:
         for reading in self._before_power_losses.get(tp, ()):
             if reading.monotonic_ns >= self._processes.absent_since_ns(reading.broker, served_ns):
                 _note_power_loss(loss, reading)
-        if tp in self._leaderships:
-            self._note_leader(loss, self._leaderships[tp])
+        for role in self._roles[tp].values():
+            self._note_role(tp, loss, role)
 
-    def _note_leader(self, loss: Loss, event: ClusterEvent) -> None:
-        trace = e.convert_event(event, t.BecameLeader)
-        if loss.kept_end is not None or trace.leader_epoch < loss.leader_epoch:
+    def _note_role(self, tp: TopicPartition, loss: Loss, event: ClusterEvent) -> None:
+        role = _role_of(event)
+        id = event.process
+        if role.leader_epoch < loss.leader_epoch:
             return
-        loss.kept_end = trace.log_end_offset
-        # Of brokers that die together, only the last one stays eligible, although all are complete.
-        registered = self._processes.last_event(event.process, t.BrokerRegistered, event)
+        is_next_leader = isinstance(role, t.BecameLeader) and loss.kept_end is None
+        is_return = id in loss.in_sync and id not in loss.returned
+        if isinstance(role, t.BecameLeader) and (is_next_leader or is_return):
+            loss.kept_end = role.log_end_offset  # A later leader may bring the records back.
+        if not is_return:
+            return
+        loss.returned[id] = role.leader_epoch
+        # The controller would have trusted the last replica in sync, unless it had lost data. Of
+        # brokers that die together, the others are complete, too, but are no longer eligible.
+        is_distrusted = is_next_leader and (loss.source == "lossy" or len(loss.in_sync) == 1)
+        registered = self._processes.last_event(id, t.BrokerRegistered, event)
         restart = registered and e.convert_event(registered, t.BrokerRegistered).restart
-        is_complete = len(loss.in_sync) > 1 and restart != RestartKind.LOSSY
-        if loss.source == "unclean" and event.process in loss.in_sync and is_complete:
-            loss.logs.setdefault(event.process, range(trace.log_end_offset))
+        is_damaged = restart == RestartKind.LOSSY or id in self._damaged.get(tp, ())
+        is_missing = role.log_end_offset < 0 or (role.log_end_offset == 0 and bool(loss.kept_end))
+        if not (is_distrusted or is_damaged or is_missing):
+            start = role.log_start_offset if isinstance(role, t.BecameFollower) else 0
+            loss.logs.setdefault(id, range(start, role.log_end_offset))
 
     def _note_committed_truncation(self, event: ClusterEvent, trace: t.Warned) -> None:
         """A follower knows the high watermark only roughly, so other evidence comes first."""
         losses = self._losses[TopicPartition(trace.of_topic, trace.of_partition)]
-        if any(loss.offsets for loss in losses) or (losses and losses[-1].source == "unclean"):
+        if any(loss.offsets for loss in losses):
             return
         if not losses or losses[-1].offsets is not None:
             losses.append(Loss(at_ms=event.at_ms, source="", leader_epoch=-1, in_sync=set()))
@@ -149,7 +171,7 @@ class LossTimeline:
 
     def damaged_replicas(self, tp: TopicPartition) -> set[int]:
         """Return the brokers whose log a power loss has damaged since the last leader began."""
-        began_ns = self._leaderships[tp].monotonic_ns if tp in self._leaderships else 0
+        began_ns = self._led_ns.get(tp, 0)
         return {
             reading.broker
             for reading in self._before_power_losses.get(tp, ())
@@ -159,16 +181,14 @@ class LossTimeline:
 
 
 def _note_power_loss(loss: Loss, event: ClusterEvent) -> None:
-    if event.broker in loss.in_sync and event.broker not in loss.logs:
+    if event.broker in loss.in_sync.difference(loss.logs, loss.returned):
         reading = e.convert_event(event, e.LogAtPowerLoss)
         loss.logs[event.broker] = range(reading.log_start_offset, reading.log_end_offset)
         loss.has_lost_power = True
         loss.has_intact_log |= not reading.is_damaged
 
 
-def _note_truncation(loss: Loss, id: int, trace: t.Truncated | t.LogReset) -> None:
-    if id not in loss.logs:
-        loss.logs[id] = range(max(trace.log_start_offset, 0), trace.from_offset)
-        # The leader may have other records at the last offsets of its own log.
-        if isinstance(trace, t.Truncated) and loss.kept_end is not None:
-            loss.kept_end = min(loss.kept_end, trace.to_offset)
+def _role_of(event: ClusterEvent) -> t.BecameLeader | t.BecameFollower:
+    if e.is_kind(event, t.BecameLeader):
+        return e.convert_event(event, t.BecameLeader)
+    return e.convert_event(event, t.BecameFollower)

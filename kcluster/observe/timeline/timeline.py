@@ -32,7 +32,7 @@ the machine has booted. An event that arrives late has an earlier time by both c
 OF_PARTITIONS: Final = frozenset({
     t.Elected, t.IsrShrunk, t.IsrExpanded, t.FirstCommitted, t.Truncated, t.LogReset,
     t.TopicCreated, t.PartitionsAdded, t.TopicDeleted, t.ReassignmentCompleted,
-    t.ReassignmentCancelled, t.BecameLeader, t.Warned, e.LogAtPowerLoss,
+    t.ReassignmentCancelled, t.BecameLeader, t.BecameFollower, t.Warned, e.LogAtPowerLoss,
 })  # fmt: skip
 """The kinds of events about partitions that the timeline needs."""
 

@@ -208,7 +208,7 @@ def test_losses_come_first_and_a_certain_one_before_a_possible_one(run) -> None:
         run.decide(1_005, "orders", -1, [], "died", index=index)
         run.decide(2_000, "orders", 2, [2], index=index, source="unclean")
         run.journal.by(2_005, 2, t.BecameLeader("orders", index, 1, 40))
-    run.journal.by(3_000, 1, t.Truncated("orders", 1, 100, 40, log_start_offset=50))
+    run.journal.by(3_000, 1, t.BecameFollower("orders", 1, 1, 2, 50, 100))
     announce_losses(run)
     assert [line.partition(":")[0] for line in run.end()[:3]] == [
         "orders lost 50 acknowledged records (orders-1, offsets 50 to 99)",
@@ -350,3 +350,45 @@ def test_a_resumed_leader_serves_only_when_it_is_confirmed(run, is_coordinator_d
     else:
         run.journal.by(6_005, 1, t.BrokerConfirmed(1))
         assert run.end() == [NOTHING]
+
+
+def elect_uncleanly(run: Run, at: int, old: int, new: int, log_end: int) -> None:
+    run.journal.killed(at, old)
+    run.decide(at + 5, "orders", -1, [], "died")
+    run.journal.ready(at + 100, new)
+    run.journal.coordinator(at + 100, t.IsrExpanded("orders", 0, [], [new]))
+    run.journal.coordinator(at + 100, t.Elected("orders", 0, -1, new, at, "unclean"))
+    run.image.replay(
+        msgspec.structs.replace(run.image.topics["orders"].partitions[0], leader=new, isr=[new])
+    )
+    run.journal.by(at + 105, new, t.BecameLeader("orders", 0, at, log_end))
+
+
+@pytest.fixture
+def unclean(run) -> Run:
+    """Broker 2 leads with 100 records, after broker 1, which alone was in sync."""
+    run.create("orders", [1, 2])
+    run.decide(-5, "orders", 1, [1], "lag")
+    run.journal = FakeJournal()
+    run.begin()
+    elect_uncleanly(run, 1_000, old=1, new=2, log_end=100)
+    return run
+
+
+@pytest.mark.parametrize(("log_end", "verdict"), [(1_000, "lost"), (100, "ok"), (0, "incomplete")])
+def test_only_the_first_return_of_the_old_leader_counts(unclean, log_end, verdict) -> None:
+    unclean.journal.by(2_000, 1, t.BecameFollower("orders", 0, 1_000, 2, 0, log_end))
+    unclean.journal.read_log(3_000, 1, ("orders", 0), range(100))
+    unclean.journal.by(4_000, 1, t.BecameFollower("orders", 0, 1_001, 2, 0, 505))
+    unclean.journal.by(4_001, 1, t.Truncated("orders", 0, 505, 50))
+    announce_losses(unclean)
+    unclean.end()
+    assert unclean.impact.verdict == verdict
+
+
+def test_a_second_unclean_election_can_bring_the_records_back(unclean) -> None:
+    elect_uncleanly(unclean, 2_000, old=2, new=1, log_end=1_000)
+    unclean.journal.by(3_000, 2, t.BecameFollower("orders", 0, 2_000, 1, 0, 100))
+    announce_losses(unclean)
+    unclean.end()
+    assert (unclean.impact.losses, unclean.impact.verdict) == ([], "ok")

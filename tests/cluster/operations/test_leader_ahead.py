@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.cluster.operations.leader_ahead import LeaderAheadResult, _apply_event
+from kcluster.cluster.operations.leader_ahead import LeaderAheadResult, _apply_event, _LedLog
 from kcluster.core import traces as t
 from tests.support.observe.fake_journal import FakeJournal
 
@@ -54,7 +54,7 @@ def test_the_loss_is_known_when_the_isr_is_reported_before_the_truncation(
     journal.by(1, 2, t.BecameLeader("orders", 0, 1, 984))
     journal.by(2, 1, t.LogRecovered("orders", 0, end_offset, 0))
     journal.coordinator(3, t.IsrExpanded("orders", 0, [2, 3], [1, 2, 3]))
-    result = LeaderAheadResult(topic="orders", partition=0, killed=1, paused=[2, 3])
+    log = _LedLog(epoch_before=0)
     for event in journal.events:
-        _apply_event(result, event, 0)
-    assert result.lost == lost
+        _apply_event(log, event, killed=1)
+    assert log.lost == lost

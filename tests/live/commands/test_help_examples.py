@@ -319,6 +319,7 @@ def test_top_and_learn(shell: Shell) -> None:
 @pytest.mark.extended
 def test_kill_broker(shell: Shell) -> None:
     start_with_orders(shell)
+    shell.example("kcluster kill-broker 1 2 --dry-run", "nothing was killed")
     shell.example("kcluster kill-broker 2", "broker 2")
     shell.example("kcluster start-broker 2", "broker 2")
     shell.run("kcluster status --wait-healthy")

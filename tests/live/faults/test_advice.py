@@ -28,7 +28,7 @@ def test_status_names_the_partitions_that_kafka_3_6_refuses_for_too_few_replicas
         status = cluster.status()
         assert status.named_after("writes with acks=all are refused") == {"one-0", "one-1", "one-2"}
         assert not status.is_ok
-        assert "lower min.insync.replicas of one " in status.text
+        assert "add replicas to one, " in status.text
         kill = ["kill-broker", "1", "--restart-after", "1s", "--wait", "recovered"]
         report = cluster.run(*kill, "-c", cluster.name).stdout
         assert "had no leader" in report and "not over yet" not in report

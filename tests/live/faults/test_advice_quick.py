@@ -13,7 +13,16 @@ from tests.support.advice.cases import KINDS, TEMPLATES, Case, all_cases, parse_
 from tests.support.advice.run import run_case
 
 MENDING_COMMANDS = {"start-broker", "restart-broker", "resume-broker"}
-GENERAL_OPTIONS = {"--cluster", "--output", "--quiet", "--timeout", "--wait", "--check"}
+GENERAL_OPTIONS = {
+    "--cluster",
+    "--output",
+    "--quiet",
+    "--timeout",
+    "--wait",
+    "--check",
+    "--dry-run",
+    "--max-outage",
+}
 CHOOSING_OPTIONS = {
     *("--all", "--random", "--seed", "--coordinator", "--leader-of", "--followers-of"),
     *("--coordinator-of", "--topic", "--partition", "--client-id", "--share", "--first"),

@@ -173,7 +173,7 @@ def test_records_that_expire_unread_leave_the_verdict_incomplete(cluster: LiveCl
     checked_load.stop_and_drain()
     clean_up_logs(cluster.control, cluster.servers, [checked_load.plan.topic])
     report = checked_load.check_and_report()
-    assert (report.verdict, exit_code(report)) == ("incomplete", 10)
+    assert (report.verdict, exit_code(report.verdict)) == ("incomplete", 10)
     assert f"{report.expired:,} records could not be checked" in report.notes[0]
 
 
@@ -269,7 +269,7 @@ def test_a_loss_that_was_planted_in_every_replica_is_found(
 
     with altered(checked_load, cluster, [1, 2, 3], lose):
         report = checked_load.check_and_report()
-    assert (report.verdict, exit_code(report), report.lost) == ("violated", 11, 1)
+    assert (report.verdict, exit_code(report.verdict), report.lost) == ("violated", 11, 1)
     assert found(report) == {"lost-write": 1}
     assert "on brokers 1, 2 and 3" in report.anomalies["lost-write"].examples[0]
     assert checked_load.check_and_report().verdict == "ok"
@@ -302,7 +302,7 @@ def test_a_replica_that_was_cut_short_is_found(cluster: LiveCluster, topic: str)
         report = checked_load.check_and_report()
     finally:
         path.write_bytes(content)
-    assert (report.verdict, exit_code(report)) == ("violated", 11)
+    assert (report.verdict, exit_code(report.verdict)) == ("violated", 11)
     assert report.lost == header.record_count
     assert found(report) == {"lost-write": report.lost, "diverged-logs": 1}
     assert "on broker 3" in report.anomalies["lost-write"].examples[0]
@@ -362,7 +362,7 @@ def test_transactions_are_committed_in_full_while_brokers_are_killed(
     outcomes = checked_load._transaction_histories[0].outcomes
     outcomes[outcomes.index(OK)] = ABORTED
     report = checked_load.check_and_report()
-    assert (report.verdict, exit_code(report)) == ("violated", 11)
+    assert (report.verdict, exit_code(report.verdict)) == ("violated", 11)
     assert set(found(report)) == {"aborted-read"}
 
 
@@ -375,7 +375,7 @@ def test_bugs_of_the_brokers_are_found(own_cluster: Callable[..., LiveCluster]) 
         await_acknowledgements(checked_load, 100)
     checked_load.stop_and_drain()
     report = checked_load.check_and_report()
-    assert (report.verdict, exit_code(report)) == ("violated", 11)
+    assert (report.verdict, exit_code(report.verdict)) == ("violated", 11)
     assert report.lost > 1 and report.duplicated > 1 and report.reordered > 0
     assert {(finding.anomaly, finding.partition) for finding in report.findings} == {
         ("lost-write", planted.LOSS),
@@ -423,7 +423,7 @@ def test_acks_1_loses_what_only_a_killed_leader_had(cluster: LiveCluster, topic:
     checked_load.stop_and_drain()
     report = checked_load.check_and_report()
     assert killed > 0
-    assert (report.verdict, exit_code(report)) == ("lost", 11)
+    assert (report.verdict, exit_code(report.verdict)) == ("lost", 11)
     assert report.lost > 100
     assert found(report) == {"lost-write": report.lost}
     assert not report.anomalies["lost-write"].is_promised
@@ -451,7 +451,7 @@ def test_an_unclean_election_loses_records_and_is_named(cluster: LiveCluster) ->
     cluster.heal()
     checked_load.stop_and_drain()
     report = checked_load.check_and_report()
-    assert (report.verdict, exit_code(report)) == ("lost", 11)
+    assert (report.verdict, exit_code(report.verdict)) == ("lost", 11)
     assert not any(anomaly.is_promised for anomaly in report.anomalies.values()), report.anomalies
     for finding in report.findings:
         assert "was elected without being in sync (epoch 0 to 2)" in finding.causes[0]
@@ -470,7 +470,7 @@ def test_a_load_whose_whole_cluster_dies_is_judged_by_what_it_left(
     )
     checked_load.stop_and_drain()
     report = checked_load.check_and_report()
-    assert (report.verdict, exit_code(report)) == ("incomplete", 10), report
+    assert (report.verdict, exit_code(report.verdict)) == ("incomplete", 10), report
     assert "no broker could be reached in 0.5 s" in report.notes
     assert report.unknown > 0
     assert [replica.is_in_sync for replica in report.replicas] == [False] * 3
@@ -484,6 +484,6 @@ def test_a_replica_that_stays_away_is_said(cluster: LiveCluster, topic: str) -> 
     await_acknowledgements(checked_load, 500)
     checked_load.stop_and_drain()
     report = checked_load.check_and_report()
-    assert (report.verdict, exit_code(report), report.lost) == ("incomplete", 10, 0)
+    assert (report.verdict, exit_code(report.verdict), report.lost) == ("incomplete", 10, 0)
     assert any("ISR [1, 2] of [1, 2, 3]" in note for note in report.notes), report.notes
     assert [replica.is_in_sync for replica in report.replicas] == [True, True, False]

@@ -49,9 +49,11 @@ def test_an_unsafe_election_is_a_possible_loss_until_its_topic_is_deleted(source
     recorder, _ = make_recorder()
     recorder.add_traces(COORDINATOR, 1, 1000, 0, [t.Elected("t", 2, -1, 1, 5, source)])
     recorder.add_traces(COORDINATOR, 1, 2000, 0, [t.Elected("t", 2, 1, 2, 6, "isr")])
-    assert recorder.possible_losses == ({"t": {2: 1000}} if source in ("unclean", "lossy") else {})
+    assert recorder.describe_losses()[0] == (
+        {"t": {2: 1000}} if source in ("unclean", "lossy") else {}
+    )
     recorder.add_traces(COORDINATOR, 1, 3000, 0, [t.TopicDeleted("t")])
-    assert recorder.possible_losses == {}
+    assert recorder.describe_losses()[0] == {}
 
 
 def test_a_refusal_is_one_event_although_several_brokers_report_it() -> None:
@@ -171,7 +173,7 @@ def test_a_warning_of_lost_records_marks_its_partition_whatever_its_text() -> No
     kind = t.WarningKind.COMMITTED_TRUNCATED
     lost = t.Warned("other-1: a", kind, of_topic="orders", of_partition=2)
     recorder.add_traces(2, 4, 1000, 1, [lost])
-    assert recorder.possible_losses == {"orders": {2: 1000}}
+    assert recorder.describe_losses()[0] == {"orders": {2: 1000}}
     assert events[0].subject == "broker 2"
 
 

@@ -22,7 +22,7 @@ from kcluster.client_core.batch_reader import (
     fetch,
 )
 from kcluster.errors import KclusterError, UsageError
-from kcluster.tools.chaos.load.plan import LoadPlan, LoadTask, TopicChosen
+from kcluster.tools.chaos.load.plan import DEFAULT_TOPIC, LoadPlan, LoadTask, TopicChosen
 from kcluster.tools.chaos.load.record_generator import is_value_of_any_load
 from kcluster.tools.chaos.load.topic import BROKER_MS, LoadTopic
 from kcluster.tools.chaos.reports import last_verdict
@@ -66,20 +66,35 @@ def _has_foreign_records(admin: Admin, plan: LoadPlan, waits_for_leaders: bool) 
     partitions = topic.create_if_missing(admin, plan)
     if waits_for_leaders:
         topic.end_offsets_when_ready(admin, partitions)
+    records = _records_at_ends(admin, topic)
+    return any(record is not None and not is_value_of_any_load(record.value) for record in records)
+
+
+def left_over_topics(cluster: str) -> list[str]:
+    """Return the default topic, if it is known to have only records of loads."""
+    with suppress(KclusterError), connect_admin(ConnectionTarget(None, cluster)) as admin:
+        records = list(_records_at_ends(admin, LoadTopic(DEFAULT_TOPIC)))
+        if records and all(it is not None and is_value_of_any_load(it.value) for it in records):
+            return [DEFAULT_TOPIC]
+    return []
+
+
+def _records_at_ends(admin: Admin, topic: LoadTopic) -> Iterator[Record | None]:
+    """Yield the first and the last record of each partition, and None for what cannot be read."""
     states = topic.partition_states(admin)
     bounds = topic.offset_bounds(admin, states)
     for state in states:
         if state.index not in bounds:
+            yield None
             continue
         log_start_offset, high_watermark = bounds[state.index]
         if log_start_offset == high_watermark:
             continue
-        tp = TopicPartition(plan.topic, state.index)
-        log = _LeaderLog(admin, state.leader, tp, log_start_offset)
-        for record in (log.first_record(), log.last_record(high_watermark)):
-            if record is not None and not is_value_of_any_load(record.value):
-                return True
-    return False
+        log = _LeaderLog(
+            admin, state.leader, TopicPartition(topic.name, state.index), log_start_offset
+        )
+        yield log.first_record()
+        yield log.last_record(high_watermark)
 
 
 class _LeaderLog:

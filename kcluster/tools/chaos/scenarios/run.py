@@ -35,6 +35,7 @@ from kcluster.processes.worker import Interrupts
 from kcluster.supervisor_client.emulated_release import parse_kafka_release, require_same_release
 from kcluster.supervisor_client.find import recorded_cluster
 from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan
+from kcluster.tools.chaos.load.topic_choice import left_over_topics
 from kcluster.tools.chaos.load_checks.client_hazards import ProducerConnectionWatcher, find_hazards
 from kcluster.tools.chaos.reports import last_verdict
 from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport, with_impact
@@ -97,6 +98,7 @@ def run_scenario(
         load = CheckedLoad(_make_load_plan(options, scenario), cluster.name, options.command)
         load.prepare()
         topic_id = _load_topic_id(cluster)
+        left_over = left_over_topics(cluster.name)
         end = _RunEndWatcher()
 
         def on_step(at_ms: int, command: str, problem: str) -> None:
@@ -130,7 +132,7 @@ def run_scenario(
             stack.enter_context(watch)
         interrupted = stack.enter_context(interrupts())
         connections = stack.enter_context(ProcessConnections.for_cluster(cluster.name))
-        impact_watch = ImpactWatch(connections)
+        impact_watch = ImpactWatch(connections, left_over)
         load.start()
         on_progress(ScenarioStarted(scenario.about))
         ends_s = time.monotonic() + duration_ms / 1000

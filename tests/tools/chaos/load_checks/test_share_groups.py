@@ -77,7 +77,7 @@ def test_a_record_may_be_archived_after_its_last_permitted_delivery() -> None:
     history = History(without=POISON)
     history.deliver(POISON, 3)
     report = history.report()
-    assert (exit_code(report), report.share) == (0, ShareCounts(3, accepted=9, archived=1))
+    assert (exit_code(report.verdict), report.share) == (0, ShareCounts(3, accepted=9, archived=1))
     assert "proven" not in wording.verdict_sentence(report)
 
 
@@ -111,13 +111,13 @@ def test_a_record_may_come_again_after_an_acceptance_with_an_unknown_result() ->
     history.deliver(ORDINARY, 1)
     history.on_accept_start(0, ORDINARY)
     report = history.report()
-    assert (exit_code(report), report.share) == (0, ShareCounts(3, 9, probably_accepted=1))
+    assert (exit_code(report.verdict), report.share) == (0, ShareCounts(3, 9, probably_accepted=1))
     assert wording.verdict_sentence(report) == (
         "9 records accepted, or archived at the delivery limit; for 1 more, that cannot be proven"
     )
     history.deliver(ORDINARY, 2)
     history.accept(ORDINARY)
-    assert (exit_code(history.report()), history.report().share) == (0, ShareCounts(3, 10))
+    assert (exit_code(history.report().verdict), history.report().share) == (0, ShareCounts(3, 10))
 
 
 def test_a_refused_acceptance_does_not_excuse_a_skipped_record() -> None:
@@ -156,14 +156,14 @@ def test_each_lost_response_of_its_partition_excuses_one_missing_delivery(
     for partitions in [[0, 1]] * lost + [[1]] * 5:
         history.on_fetch_start(partitions)
     report = history.report()
-    assert exit_code(report) == code
+    assert exit_code(report.verdict) == code
     assert report.share == ShareCounts(3, 9, **({outcome: 1} if outcome else {}))
     assert found(report) == ({} if outcome else {"archived-early": [f"jobs-0@{offset}"]})
 
 
 def test_a_record_that_the_group_has_not_passed_makes_the_verdict_incomplete() -> None:
     report = History(without=ORDINARY).report(FinalLog(TOKENS, 0, ORDINARY))
-    assert (exit_code(report), report.share) == (10, ShareCounts(3, 9, unfinished=1))
+    assert (exit_code(report.verdict), report.share) == (10, ShareCounts(3, 9, unfinished=1))
     assert "not every record" in wording.verdict_sentence(report)
     assert "<dt>unfinished</dt><dd>1" in html_page.render_html(report)
 
@@ -178,14 +178,14 @@ def test_a_record_that_the_group_has_not_passed_makes_the_verdict_incomplete() -
 )
 def test_markers_records_of_others_and_deleted_records_need_no_delivery(log: FinalLog) -> None:
     report = History(without=100).report(log)
-    assert (exit_code(report), report.share) == (0, ShareCounts(3, 9))
+    assert (exit_code(report.verdict), report.share) == (0, ShareCounts(3, 9))
 
 
 def test_an_anomaly_fails_its_own_case_unless_the_state_topic_had_an_unclean_election() -> None:
     history = History(without=ORDINARY)
     [suite] = ET.fromstring(junit.render_junit(history.report()))
     assert [case.get("name") for case in suite if len(case)] == [junit.SHARE]
-    assert exit_code(history.report(is_unclean=True)) == 0
+    assert exit_code(history.report(is_unclean=True).verdict) == 0
 
 
 def test_offsets_beyond_the_bound_take_no_memory() -> None:

@@ -31,7 +31,7 @@ def test_a_case_fails_when_the_command_does(report: LoadReport, wrong: list[str]
     assert [case.get("name") for case in suite if len(case)] == wrong
     assert len(suite) == int(suite.get("tests", "")) == len(junit.CASES) + 2
     failed = int(suite.get("failures", "")), int(suite.get("errors", ""))
-    assert failed == {0: (0, 0), 11: (1, 0), 10: (0, 1)}[exit_code(report)]
+    assert failed == {0: (0, 0), 11: (1, 0), 10: (0, 1)}[exit_code(report.verdict)]
 
 
 def test_a_failure_has_the_place_and_the_cause() -> None:
@@ -61,4 +61,4 @@ def test_all_formats_say_what_the_counts_are_about_and_warn_of_the_program(
         assert "kcluster test-app" in printed and "it writes with acks=0" in printed
         print_verdict(small(), verdict_format)
         assert "test-app" not in capsys.readouterr().out
-    assert exit_code(report) == 0 and 'failures="0"' in junit.render_junit(report)
+    assert exit_code(report.verdict) == 0 and 'failures="0"' in junit.render_junit(report)

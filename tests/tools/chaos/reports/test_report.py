@@ -87,7 +87,7 @@ def test_the_exit_code_says_whether_something_acknowledged_is_missing(
     anomalies: list[str], facts: dict[str, Any], verdict: str, code: int
 ) -> None:
     load_report = report(*anomalies, **facts)
-    assert (load_report.verdict, exit_code(load_report)) == (verdict, code)
+    assert (load_report.verdict, exit_code(load_report.verdict)) == (verdict, code)
 
 
 def test_a_load_that_has_sent_nothing_is_incomplete() -> None:
@@ -101,7 +101,7 @@ def test_a_load_that_has_sent_nothing_is_incomplete() -> None:
         repeated=0,
         is_settled=True,
     )
-    assert exit_code(load_report) == 10
+    assert exit_code(load_report.verdict) == 10
     assert "before it had sent a record" in verdict_sentence(load_report)
 
 

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -16,6 +17,7 @@ from kcluster.basics import clock
 from kcluster.cluster.chaos import ScenarioOptions
 from kcluster.errors import NotFound, Unhealthy, UsageError
 from kcluster.observe.files.checked_replica import Damage
+from kcluster.observe.topic_impact import TopicImpact
 from kcluster.tools.chaos.load.send_outcomes import OK
 from kcluster.tools.chaos.reports import last_verdict
 from kcluster.tools.chaos.reports.report import LoadReport
@@ -119,6 +121,8 @@ class ScriptedRun:
         }
         for name, stand_in in stand_ins.items():
             monkeypatch.setattr(run_module, name, stand_in)
+        watch = Mock(examine=lambda *_: TopicImpact())
+        monkeypatch.setattr(run_module, "ImpactWatch", lambda *_: watch)
 
     def _image(self) -> SimpleNamespace:
         return SimpleNamespace(topics={run_module.TOPIC: SimpleNamespace(id=self.topic_id)})
