@@ -326,11 +326,11 @@ class ConsumerBase(ClientRunner):
         with self._lock_core():
             return self._core.reader.progress()
 
-    def _begun_at_end(self) -> dict[TopicPartition, int]:
-        """Return the first offset of each partition in which reading began at the end, and not at a
-        committed offset or another position."""
+    def _end_before(self, until: OffsetSpec | None) -> None:
+        """Read and commit nothing from this position on. Call this before partitions are
+        assigned."""
         with self._lock_core():
-            return self._core.reader.begun_at_end()
+            self._core.reader.until = until
 
     def _batch_headers(self) -> list[BatchHeader | None]:
         """Return the header of the batch of each record that the last `poll` has returned. It is

@@ -63,6 +63,8 @@ class AssignedPartition:
     start: OffsetSpec
     start_epoch: int = -1
     """The leader epoch of the record before `start`; -1 when it is not known."""
+    until: OffsetSpec | None = None
+    """Nothing is read from this position on. `end_offset` is then its offset."""
     position: int = -1
     """The next offset to fetch; -1 until `start` has been looked up."""
     last_epoch: int = -1
@@ -112,10 +114,29 @@ class AssignedPartition:
     @property
     def next_list_offsets_timestamp(self) -> int:
         """The timestamp for the next ListOffsets request: first EARLIEST, then LATEST, then the
-        time in `start`."""
+        times in `until` and `start`."""
         if EARLIEST not in self.lookup:
             return EARLIEST
-        return self.start.value if LATEST in self.lookup else LATEST
+        if LATEST not in self.lookup:
+            return LATEST
+        if self.until is not None and self._offset_of_until(self.until) is None:
+            return self.until.value
+        return self.start.value
+
+    def _offset_of_until(self, until: OffsetSpec) -> int | None:
+        """Return the offset before which reading ends, or None while it has to be looked up."""
+        end = self.lookup[LATEST]
+        match until.place:
+            case OffsetSpecType.START:
+                return 0
+            case OffsetSpecType.END:
+                return end
+            case OffsetSpecType.LAST:
+                return max(0, end - until.value)
+            case OffsetSpecType.TIME:
+                offset = self.lookup.get(until.value)
+                return end if offset is not None and not 0 <= offset < end else offset
+        return min(until.value, end)
 
     def resolve_position(self, out_of_range: OffsetSpecType = OffsetSpecType.NEAREST) -> str:
         """Set the position from `start`, once `lookup` has the offsets that are needed. Return an
@@ -125,7 +146,10 @@ class AssignedPartition:
             return ""
         first = self.lookup[EARLIEST]
         end = self.lookup[LATEST]
-        self.end_offset = end
+        end_offset = end if self.until is None else self._offset_of_until(self.until)
+        if end_offset is None:
+            return ""
+        self.end_offset = end_offset
         self.last_epoch = -1
         place = self.start.place
         if place is OffsetSpecType.NEAREST and not first <= self.start.value <= end:
@@ -152,6 +176,9 @@ class AssignedPartition:
                 if end > first:
                     return f"{what}: its records have the offsets {first} to {end - 1}"
                 return f"{what}: it is empty, and the next record gets offset {end}"
+        if self.until is not None and self.start.place is not OffsetSpecType.NEAREST:
+            # A group commits the position at which it begins.
+            self.position = min(self.position, max(first, end_offset))
         return ""
 
     def rewind_to(self, offset: int) -> None:

@@ -84,6 +84,8 @@ class ConsumerCore:
         self.on_diverged: Callable[[TopicPartition], None] = lambda tp: None
         """Called when the position of a partition went back, because its log now has other records
         than the records that were read."""
+        self.until: OffsetSpec | None = None
+        """The position before which reading ends, in partitions that are assigned from now on."""
         self._partitions: dict[TopicPartition, AssignedPartition] = {}
         self._unresolved_topics: dict[str, list[tuple[list[int] | None, OffsetSpec]]] = {}
         """Assigned topics whose partitions are not known yet, with each call of `assign`."""
@@ -151,7 +153,7 @@ class ConsumerCore:
         assert tp not in self._partitions, tp
         self.exchange.track_topic(tp.topic, now_ms)
         assigned = self._partitions[tp] = AssignedPartition(
-            tp=tp, start=start, start_epoch=start_epoch
+            tp=tp, start=start, start_epoch=start_epoch, until=self.until
         )
         self._pump_at_ms = 0
         return assigned.epochs
@@ -282,15 +284,6 @@ class ConsumerCore:
                 by_partition[tp] = ReadProgress(state.begin_offset, at, max(at, state.end_offset))
         return by_partition
 
-    def begun_at_end(self) -> dict[TopicPartition, int]:
-        """Return the first offset of each partition that the consumer was told to read from its
-        end."""
-        return {
-            tp: state.begin_offset
-            for tp, state in self._partitions.items()
-            if state.start.place is OffsetSpecType.END
-        }
-
     def fetch_positions(self) -> dict[TopicPartition, int]:
         """The next offset to *fetch* of each partition; -1 while it is not known."""
         return {tp: state.position for tp, state in self._partitions.items()}
@@ -352,6 +345,8 @@ class ConsumerCore:
         incomplete: set[int] = set()  # the leaders of partitions that are left out for now
         for state in self._partitions.values():
             if state.is_unreadable or (state.is_suspended and state.position >= 0):
+                continue
+            if state.until is not None and state.is_at_end:
                 continue
             leader = self.exchange.leader(state.tp)
             if state.is_asking or (state.position >= 0 and not self.buffer.should_fetch(state)):
@@ -427,7 +422,9 @@ class ConsumerCore:
                     tp = TopicPartition(topic, partition)
                     if tp not in self._partitions:
                         start = OffsetSpec(OffsetSpecType.START)
-                        self._partitions[tp] = AssignedPartition(tp=tp, start=start)
+                        self._partitions[tp] = AssignedPartition(
+                            tp=tp, start=start, until=self.until
+                        )
 
     def _retry_later(
         self, assigned: AssignedPartition, now_ms: int, code: ErrorCode = ErrorCode.NONE
@@ -630,17 +627,25 @@ class ConsumerCore:
 
     def _buffer_batches(self, assigned: AssignedPartition, data: PartitionData) -> None:
         batches, code = extract_batches(data)
+        end = None if assigned.until is None else assigned.end_offset
         for batch in batches:
             header = batch.header
+            if end is not None and header.base_offset >= end:
+                assigned.position = end
+                return
             if not batch.is_intact:
                 message = f"{assigned.tp}: the batch at offset {header.base_offset} is damaged"
                 self._mark_unreadable(assigned, ApiError(ErrorCode.CORRUPT_MESSAGE, message))
                 return
             if batch.has_records:
-                fetched = FetchedBatch(batch.data, header, assigned.position, self.buffer.search)
+                fetched = FetchedBatch(
+                    batch.data, header, assigned.position, self.buffer.search, end
+                )
                 self.buffer.add(assigned, fetched)
             # Compaction may have removed the last records of the batch, but `last_offset` stays.
             assigned.position = max(assigned.position, header.last_offset + 1)
+            if end is not None:
+                assigned.position = min(assigned.position, end)
             assigned.epochs.record_batch(header.base_offset, header.leader_epoch)
             assigned.last_epoch = header.leader_epoch
         if code:

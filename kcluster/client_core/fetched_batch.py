@@ -25,8 +25,8 @@ class FetchedBatch:
     on, and with a search only those that match."""
 
     __slots__ = (
-        "_first", "_parts", "_records", "_unread", "decoded_bytes", "encoded_bytes", "header",
-        "next_offset", "problem",
+        "_end_offset", "_first", "_parts", "_records", "_unread", "decoded_bytes", "encoded_bytes",
+        "header", "next_offset", "problem",
     )  # fmt: skip
 
     def __init__(
@@ -35,9 +35,11 @@ class FetchedBatch:
         header: BatchHeader,
         fetch_offset: int,
         search: RecordSearch | None = None,
+        end_offset: int | None = None,
     ) -> None:
         """Store a copy of the encoded batch, so that it does not keep the whole Fetch response in
-        memory."""
+        memory. Records from `end_offset` on are not returned."""
+        self._end_offset = end_offset
         self.header: BatchHeader | None = header
         """None for records that were put back, which can belong to several batches."""
         self.problem = ""
@@ -91,4 +93,8 @@ class FetchedBatch:
             self.decoded_bytes = size + len(records) * RECORD_OVERHEAD_BYTES
             if records and records[0].offset < self.next_offset:
                 records = [record for record in records if record.offset >= self.next_offset]
+            end = self._end_offset
+            if end is not None and records and records[-1].offset >= end:
+                records = [record for record in records if record.offset < end]
+                self._unread = 0
             self._records = records

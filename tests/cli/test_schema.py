@@ -52,7 +52,7 @@ def test_check_names_each_incompatibility_and_exits_with_1(registry: Registry, r
     assert "paid" in printed
     code, _, refused = run(f"schema register {file} {at}")
     assert (code, refused.splitlines()[2:-1]) == (1, printed.splitlines()[1:])
-    assert run(f"schema check {file} --subject other {at}")[0] == 0
+    assert run(f"schema check {file} --subject other --allow-new {at}")[0] == 0
     file.write_text(json.dumps(record("Order")))
     assert json.loads(run(f"schema check {file} {at} -o json")[1])["is_compatible"] is True
     assert "registered as version 2 of orders-value" in run(f"schema register {file} {at}")[1]
@@ -67,12 +67,18 @@ def write(path: str, schema: object) -> None:
     Path(path).write_text(json.dumps(schema))
 
 
-def test_check_warns_of_another_subject_with_the_same_type(registry: Registry, run: Run) -> None:
+def test_check_fails_if_it_should_have_compared(registry: Registry, run: Run) -> None:
     registry.add("lines-value", record("OrderLine"))
     write("Order.avsc", record("Order", item="int"))
     check = f"schema check Order.avsc --registry {registry.url}"
     code, printed, _ = run(check)
-    assert (code, printed[0], "--subject orders-value" in printed) == (0, "!", True)
+    assert (code, printed[0], "--subject orders-value" in printed) == (1, "✗", True)
+    assert run(f"{check} --allow-new")[0] == 0
+    assert run(f"{check} --subject order-value")[0] == 1
+    assert run(f"{check} --subject order-value --allow-new")[0] == 0
+    write("Refund.avsc", record("Refund"))
+    code, printed, _ = run(check.replace("Order", "Refund"))
+    assert (code, "is new" in printed) == (0, True)
     (file_report,) = json.loads(run(f"{check} -o json")[1])["files"]
     assert file_report["same_types"] == {"orders-value": ["shop.Order"]}
     code, printed, _ = run(f"{check} --existing -o json")

@@ -39,6 +39,7 @@ from kcluster.client import position_parser
 from kcluster.client.consumer import Consumer
 from kcluster.client.runners.driver import Transport
 from kcluster.client_core.consumer_types import ConsumerRecord
+from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
 from kcluster.text_formats.record_json import escape_for_terminal, format_json_line
 from kcluster.text_formats.record_template import (
@@ -100,9 +101,14 @@ def consume(
         "--from POSITION",
         "Where to start: start, end, an offset, -100 (the last 100 offsets of each"
         " partition, which hold fewer records after transactions or compaction), @12:00,"
-        " @2026-01-31T12:00, or @-5m. The default is end, and with --grep"
-        " start. With -g, this applies only to partitions without a committed offset."
+        " @2026-01-31T12:00, or @-5m. The default is end, and with -e, --until"
+        " or --grep start. With -g, this applies only to partitions without a committed offset."
         " With --share, it is start or end, and applies only to a new group.",
+    ),
+    until: str | None = option(
+        "--until POSITION",
+        "Exit before this position in each partition, or at its end. The positions are those of"
+        " --from. A time ends a partition at its first record that is not older.",
     ),
     text: str | None = option(
         "--grep TEXT",
@@ -119,8 +125,7 @@ def consume(
     ),
     exit_at_end: bool = flag(
         "-e, --exit",
-        "Exit when the end of all partitions is reached. To read the existing records first, add"
-        " --from start.",
+        "Read the existing records, and exit when the end of all partitions is reached.",
     ),
     output_format: ConsumeFormat = option(
         "-o, --output",
@@ -168,7 +173,8 @@ def consume(
     Without -e, the command waits for a topic that does not exist yet, and then reads all of it.
 
     \b
-    kcluster consume orders --from start -e
+    kcluster consume orders -e                      # the existing records
+    kcluster consume orders --from @-10m --until @-5m
     kcluster consume orders -g billing              # as a member of a group
     kcluster consume jobs --share workers           # as a member of a share group
     kcluster consume orders --grep customer-7 -e    # search the whole topic
@@ -195,6 +201,7 @@ def consume(
         "--share": share is not None,
         "--ack": ack is not None,
         "--from POSITION": start not in (None, "start", "end"),
+        "--until": until is not None,
         "--grep": text is not None,
         "--ignore-case": ignores_case,
         "-p": bool(partition),
@@ -208,8 +215,10 @@ def consume(
         "--strict": bool(strict),
     }
     check_conflicts(is_given)
-    default_start = "end" if text is None else "start"
+    exit_at_end |= until is not None
+    default_start = "start" if exit_at_end or text is not None else "end"
     position = position_parser.parse_position(default_start if start is None else start)
+    end = None if until is None else _parse_until(until, position)
 
     client = None
     decoder = None
@@ -249,7 +258,7 @@ def consume(
         exits_at_end=exit_at_end,
         isolation=isolation_level,
         grep=grep,
-        has_default_position=start is None,
+        until=end,
     )
     connection = transport_and_errors.open_transport(brokers)
     with interrupt_on_termination(), connection as transport, masking as change:
@@ -280,6 +289,17 @@ def consume(
             raise
 
 
+def _parse_until(text: str, start: OffsetSpec) -> OffsetSpec:
+    """Raise InvalidInput if no record can be between `start` and this position."""
+    example = "kcluster consume TOPIC --from 100 --until 200"
+    until = position_parser.parse_position(text, example)
+    sign = -1 if until.place is OffsetSpecType.LAST else 1
+    is_reversed = until.place is start.place and sign * until.value < sign * start.value
+    if is_reversed or start.place is OffsetSpecType.END or until.place is OffsetSpecType.START:
+        raise InvalidInput("--until is not after --from", "no record can be between them", example)
+    return until
+
+
 def _block_formatter(
     fields: Template | None, formatter: RecordFormatter | None, *, is_json: bool
 ) -> Callable[[Sequence[ConsumerRecord]], bytes]:
@@ -304,13 +324,13 @@ def _read_without_group(
     transport: Transport, session: ConsumeSession, partitions: list[int] | None
 ) -> None:
     consumer = Consumer(transport, isolation_level=session.isolation, timeouts=WAIT_FOR_TOPIC)
+    consumer._end_before(session.until)
     session.report_missing_topics(consumer.topics)
     with nullcontext() if session.grep is None else session.grep.run_on_consumer(consumer):
         for topic in session.topics:
             consumer.assign(topic, partitions, session.position)
         while not session.should_exit(consumer):
             session.poll_and_print(consumer, ALONE_POLL_MS)
-    session.hint_if_begun_at_end(consumer)
     if session.grep is not None and not session.has_reached_limit:
         session.grep.raise_if_undecodable()
 
@@ -331,6 +351,7 @@ def _read_in_group(transport: Transport, session: ConsumeSession, group: str) ->
         isolation_level=session.isolation,
         timeouts=WAIT_FOR_TOPIC,
     )
+    consumer._end_before(session.until)
     is_idle = False
     """Whether the command has printed that this member has no partition."""
     no_partition = "no partition is left for this member; it waits until another one leaves"
@@ -349,5 +370,4 @@ def _read_in_group(transport: Transport, session: ConsumeSession, group: str) ->
                     elif not is_idle and session.any_topic_exists(consumer):
                         is_idle = True
                         output.note(f"group {group}: {no_partition}")
-        session.hint_if_begun_at_end(consumer, group)
     session.exit_if_interrupted(interrupted)

@@ -56,6 +56,7 @@ Type = Annotated[
         "--type", "Type of the schemas, instead of the one that the file extension gives."
     ),
 ]
+NOT_COMPARED = "The subject does not exist. If it is meant to be new, add --allow-new."
 FILES = "Files that end with .avsc, .json or .proto, or directories with such files."
 
 SOFT_DELETED = (RegistryErrorCode.SUBJECT_SOFT_DELETED, RegistryErrorCode.VERSION_SOFT_DELETED)
@@ -191,6 +192,10 @@ def check(
     subject: Subject = None,
     kind: Type = None,
     existing: bool = flag("--existing", "Fail for a file whose subject does not exist."),
+    allow_new: bool = flag(
+        "--allow-new",
+        "Pass a new subject also if --subject names it, or another subject has the file's type.",
+    ),
     against: Path | None = option(
         "--against OLD", "Compare with this file or directory, instead of a registry."
     ),
@@ -203,7 +208,8 @@ def check(
 
     The command registers nothing. It names each incompatibility, and exits with 1 if there is one.
     It finds subjects and references as `kcluster schema register` does. A file whose subject does
-    not exist passes as a first version, with a warning if another subject has the same type.
+    not exist passes as a new schema. It fails if there are signs that it should have been compared:
+    if --subject names that subject, or another subject has the same type.
 
     --against pairs files by their subjects, and two single files whatever their names are. A file
     that only one side has is named, and fails only if it is new and --existing is given. If nothing
@@ -215,6 +221,9 @@ def check(
     kcluster schema check schemas/ --against released/schemas/ --level FULL
     """
     _ensure_one_file(files, subject)
+    if existing and allow_new:
+        what = "--existing and --allow-new cannot be used together"
+        raise InvalidInput(what, "one fails a new subject, and the other passes it")
     earlier: dict[str, Path] = {}
     same: dict[str, dict[str, list[str]]] = {}
     if against is not None:
@@ -242,6 +251,13 @@ def check(
     for result in results:
         if existing and result.is_first:
             result.incompatibilities.append("The subject does not exist, and --existing needs it.")
+        elif (
+            result.is_first
+            and against is None
+            and not allow_new
+            and (subject or same[result.subject])
+        ):
+            result.incompatibilities.append(NOT_COMPARED)
     subjects = {result.subject for result in results}
     only_old = [printable(str(path)) for name, path in earlier.items() if name not in subjects]
     is_compatible = not any(result.incompatibilities for result in results)
@@ -375,12 +391,13 @@ def _compatibility_lines(
 ) -> Iterator[str]:
     other = earlier.get(result.subject, result.subject)
     if result.incompatibilities:
-        yield f"✗ {result.path} is not compatible with {other}"
+        verdict = "was not compared" if result.is_first else "is not compatible"
+        yield f"✗ {result.path} {verdict} with {other}"
         yield from (f"  {why}" for why in result.incompatibilities)
     elif result.is_first and earlier:
         yield f"! {result.path} has no old file, and was not compared"
     elif result.is_first:
-        yield f"{'!' if same_types else '✓'} {result.path} would be the first version of {other}"
+        yield f"✓ {result.path} is new, and would be the first version of {other}"
     elif result.version is not None:
         yield f"✓ {result.path} is version {result.version} of {other}"
     else:

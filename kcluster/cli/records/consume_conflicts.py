@@ -33,6 +33,7 @@ RULES: Final = (
     Rule("--share", "excludes", "-p", _GROUP_ASSIGNS),
     Rule("--grep", "excludes", "--share",
          "the records that do not match would be acknowledged, and no member would get them"),
+    Rule("--share", "excludes", "--until", "a queue does not deliver its records by position"),
     Rule("--share", "excludes", "-e",
          "a queue has no end, because released records are redelivered; -n exits after N records"),
     Rule("--share", "excludes", "--isolation-level read_committed",

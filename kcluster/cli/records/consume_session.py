@@ -11,7 +11,6 @@ from dataclasses import KW_ONLY, dataclass
 import typer
 
 from kcluster.basics import command_hints
-from kcluster.basics.partitions import partitions_by_topic
 from kcluster.basics.wording import pluralize, similar_names
 from kcluster.cli.framework import output
 from kcluster.cli.framework.admin_access import note_deleted_unread
@@ -64,8 +63,7 @@ class ConsumeSession:
     exits_at_end: bool
     isolation: Isolation | None
     grep: GrepSearch | None = None
-    has_default_position: bool = False
-    """Whether the user has left out --from."""
+    until: OffsetSpec | None = None
 
     def __post_init__(self) -> None:
         self._due = time.monotonic()
@@ -172,29 +170,6 @@ class ConsumeSession:
                 command = command_hints.runnable(f"kcluster transaction ls{self.at}")
                 output.note(f"records of open transactions follow after their commit: {command}")
 
-    def hint_if_begun_at_end(self, consumer: Consumer, group: str | None = None) -> None:
-        """Print how to read the records that -e has skipped because the default position is the
-        end. A group has committed that position by now, so --from would no longer apply to it."""
-        if not self.exits_at_end or not self.has_default_position:
-            return
-        begun_at_end = consumer._begun_at_end()
-        if not any(offset > 0 for offset in begun_at_end.values()):
-            return
-        if group is None:
-            output.note("reading began at the end; add --from start to read the existing records")
-            return
-        options = " --to start"
-        assigned = partitions_by_topic(consumer.assignment)
-        for topic, indexes in partitions_by_topic(begun_at_end).items():
-            only = "" if indexes == assigned[topic] else f":{','.join(map(str, indexes))}"
-            options += f" --topic {topic}{only}"
-        output.note(
-            f"group {group} began at the end where it had no committed offset, and has committed"
-            " that position; with --from start, a new group begins at the start"
-        )
-        reset = command_hints.command_with_name("group reset", group, options + self.at)
-        output.note(f"to let this group read the existing records: {command_hints.runnable(reset)}")
-
     def print_count(self) -> None:
         """Print the number of records when Ctrl-C ends the command. With --grep, do nothing,
         because the search prints its own summary."""
@@ -238,7 +213,7 @@ class ConsumeSession:
             create = f"topic create {command_hints.shell_quote(topic)}"
             hint = "topic ls" if command_hints.is_saved_cluster() else create
             if near:
-                hint = f"consume {near[0]} --from start -e"
+                hint = f"consume {near[0]} -e"
             why = f"similar names: {', '.join(near)}" if near else "UNKNOWN_TOPIC_OR_PARTITION"
             raise NotFound(f"there is no topic {topic}", why, f"kcluster {hint}{self.at}")
 

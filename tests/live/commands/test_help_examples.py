@@ -89,7 +89,8 @@ def test_produce(shell: Shell) -> None:
 @pytest.mark.extended
 def test_consume(shell: Shell) -> None:
     start_with_orders(shell, "--topic jobs:3")
-    assert shell.example("kcluster consume orders --from start -e", "Ada").count("\n") == 30
+    assert shell.example("kcluster consume orders -e", "Ada").count("\n") == 30
+    assert shell.example("kcluster consume orders --from @-10m --until @-5m", "") == ""
     shell.example("kcluster consume orders --grep customer-7 -e", "30 offsets: 1 match")
     shell.write("masks.toml", '[orders]\nvalue.name = "text"\n')
     shell.example(
