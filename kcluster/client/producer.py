@@ -88,20 +88,13 @@ class Producer(ProducerMethods):
         """Register a callback that gets the name of each topic that this producer creates."""
         self._core.exchange.on_created = call
 
-    def _partition_count(self, topic: str) -> int:
-        """Return the number of partitions of a topic to which a record was sent, or 0 while it is
-        not known."""
-        with self._lock:
-            view = self._core.exchange.topics.get(topic)
-            return 0 if view is None else len(view.leaders)
-
     @defers_interrupts
     def _writable_partitions(self, topic: str, timeout_ms: int) -> list[int]:
         """Return the partitions of a topic that have a leader, or all if none has one. As `send`
         does, this lets the brokers create a missing topic.
 
         Raises ApiError if the topic is refused, or is not known after `timeout_ms`."""
-        view = self._run(self._wait_for_partitions(topic, 1, timeout_ms))
+        view = self._run(self._wait_for_partitions(topic, timeout_ms))
         with self._lock:
             leaders = view.leaders
             if not leaders:
@@ -110,33 +103,30 @@ class Producer(ProducerMethods):
             return sorted(led or leaders)
 
     @defers_interrupts
-    def _await_partition_count(self, topic: str, count: int, timeout_ms: int) -> int:
-        """Wait until at least `count` partitions of a topic are known, and return their number. As
-        `send` does, this lets the brokers create a missing topic.
+    def _await_partition_count(self, topic: str, timeout_ms: int) -> int:
+        """Wait until the partitions of a topic are known, and return their number. As `send`
+        does, this lets the brokers create a missing topic.
 
-        The number is lower if the topic is refused or stays missing; records for it then fail.
+        The number is 0 if the topic is refused or stays missing; records for it then fail.
         Raises ApiError after `timeout_ms`."""
-        view = self._run(self._wait_for_partitions(topic, count, timeout_ms))
+        view = self._run(self._wait_for_partitions(topic, timeout_ms))
         with self._lock:
             is_unusable = self._core.exchange.is_topic_unusable(view, self._now_ms())
-            if len(view.leaders) < count and not is_unusable:
+            if not view.leaders and not is_unusable:
                 raise ApiError(*topic_timeout_error(topic, view.error))
             return len(view.leaders)
 
-    def _wait_for_partitions(self, topic: str, count: int, timeout_ms: int) -> Waiting[TopicView]:
-        """Wait until the topic has `count` partitions or is unusable, or the time is over."""
+    def _wait_for_partitions(self, topic: str, timeout_ms: int) -> Waiting[TopicView]:
+        """Wait until the topic has partitions or is unusable, or the time is over."""
         call_timeout = CallTimeout(timeout_ms)
         exchange = self._core.exchange
         view = exchange.track_topic(topic, self._now_ms())
         self._core.awaited_topic = topic
         try:
-            while len(view.leaders) < count:
+            while not view.leaders:
                 if exchange.is_topic_unusable(view, self._now_ms()) or call_timeout.is_over:
                     break
-                if view.leaders:
-                    # A broker may not know the added partitions yet, so this asks repeatedly.
-                    exchange.refresh_metadata_soon(self._now_ms())
-                elif exchange.descriptions:
+                if exchange.descriptions:
                     exchange.waits.record_failure(f"topic {topic}", self._now_ms(), view.error)
                 yield call_timeout.begin_wait_ms()
         finally:

@@ -1,70 +1,47 @@
 """Finds the JSON lines that can be read in two ways: as a whole record, or as its value.
 
-The checks only warn, once for each input, and never change how a line is read. A warning names the
-spelling of each reading. It quotes no content of the line, so it is short and safe to print.
+A file with such a line is refused unless the user has named its format. The errors quote no content
+of the line, so they are short and safe to print.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Final
 
 import msgspec
 
-from kcluster.basics.wording import printable
+from kcluster.errors import InvalidInput
 from kcluster.text_formats.jsonl import FIELDS, JsonRecord
 from kcluster.text_formats.record_checks import parse_json_object
 
-AS_VALUE: Final = '{"key": null, "value": LINE}'
-"""The spelling of a line that is a value. A line with a field `key` has only one reading."""
+
+def _two_readings_error(number: int, why: str) -> InvalidInput:
+    return InvalidInput(f"line {number} can be read in two ways", why)
 
 
-def _describe(source: str, number: int, reading: str) -> str:
-    return f"{printable(source)}: line {number} can be read in two ways, and {reading}"
+# --- lines that look like whole records -----------------------------------------------------
 
 
-# --- lines that are read as whole records ---------------------------------------------------
-
-
-def may_be_a_value(record: JsonRecord, *, is_format_guessed: bool) -> bool:
-    """Return whether a line that is read as a whole record may be the user's own data, because it
-    has only fields that such data has too: `value`, `timestamp`, `topic` and `offset`."""
+def check_whole_record(record: JsonRecord, number: int) -> None:
+    """Raise InvalidInput if the line may be the user's own data, because it has only fields that
+    such data has too: `value`, `timestamp`, `topic` and `offset`."""
     if record.key or record.partition is not None or record.headers or record.header_list:
-        return False
+        return
     if record.key_base64 is not msgspec.UNSET or record.value_base64 is not msgspec.UNSET:
-        return False
+        return
     if record.decoded or record.key_decoded or record.delivery_count is not None:
-        return False
-    if record.timestamp is not None or record.topic is not None or record.offset is not None:
-        return True
-    # A lone `value` is the shortest whole record. It is surely meant as one if the user has named
-    # the format, or if it wraps an object or is a tombstone.
-    return is_format_guessed and not bytes(record.value).startswith((b"{", b"null"))
+        return
+    is_lone_value = record.timestamp is None and record.topic is None and record.offset is None
+    # A lone `value` is surely meant as a whole record if it wraps an object or is a tombstone.
+    if is_lone_value and bytes(record.value).startswith((b"{", b"null")):
+        return
+    why = 'the value of the record is either the whole line, or only its field "value"'
+    raise _two_readings_error(number, why)
 
 
-class WholeRecordCheck:
-    """Warns of the first line of an input for which `may_be_a_value` holds."""
-
-    def __init__(
-        self, source: str, warn: Callable[[str], object], *, is_format_guessed: bool
-    ) -> None:
-        self._source = source
-        self._warn = warn
-        self._is_format_guessed = is_format_guessed
-        self._has_warned = False
-
-    def check(self, record: JsonRecord, number: int) -> None:
-        if self._has_warned:
-            return
-        if may_be_a_value(record, is_format_guessed=self._is_format_guessed):
-            self._has_warned = True
-            what = _describe(self._source, number, 'only its field "value" becomes the value')
-            fix = f'write each such line as {AS_VALUE}; otherwise add "key": null to it'
-            self._warn(f"{what}; if the whole line is the value, {fix}")
-
-
-# --- lines that are read as values ----------------------------------------------------------
+# --- lines that look like values ------------------------------------------------------------
 
 _VALUE_NAMES: Final = ("value", "payload", "content")
 """kcat -J calls the value `payload`. kafka-ui calls it `Value`, and formerly `Content`
@@ -79,32 +56,21 @@ _MAY_BE_A_RECORD: Final = re.compile(rb'"(?:offset|key)"', re.IGNORECASE)
 _BEGINS_AS_A_RECORD: Final = re.compile(rb"""\s*\{\s*["']?(?:key|value)["']?\s*:""")
 
 
-def value_lines_warning(source: str, lines: Iterable[tuple[bytes, int]]) -> str:
-    """Return a warning about the first of these lines that becomes a value although it may be a
-    whole record, or "" if there is none. Each line comes with its number."""
-    for line, number in lines:
-        if _BEGINS_AS_A_RECORD.match(line) and parse_json_object(line) is None:
-            what = _describe(source, number, "the whole line becomes a value without a key")
-            return (
-                f"{what}; it begins like a record, but is not one JSON object, so check its commas"
-                " and quotes; if it is a value, write it as a JSON string in place of LINE in"
-                f" {AS_VALUE}"
-            )
-        fields = parse_json_object(line) if _MAY_BE_A_RECORD.search(line) else None
-        if fields and (fix := _whole_record_advice(fields.keys())):
-            what = _describe(source, number, "the whole line becomes a value without a key")
-            return f"{what}; {fix}"
-    return ""
+def check_value(line: bytes, number: int) -> None:
+    """Raise InvalidInput if a line among values may be a whole record."""
+    if _BEGINS_AS_A_RECORD.match(line) and parse_json_object(line) is None:
+        why = "it begins like a record, but is not one JSON object, so check its commas and quotes"
+        raise _two_readings_error(number, why)
+    fields = parse_json_object(line) if _MAY_BE_A_RECORD.search(line) else None
+    if fields and (why := _explain_whole_record(fields.keys())):
+        raise _two_readings_error(number, why)
 
 
-def _whole_record_advice(field_names: Iterable[str]) -> str:
-    """Return the spellings of both readings if a line with these fields may be a whole record."""
+def _explain_whole_record(field_names: Iterable[str]) -> str:
+    """Return why a line with these fields may be a whole record, or "" if it cannot be one."""
     names = set(field_names)
     if {"key", "value"} <= names <= set(FIELDS):
-        return (
-            "it is read as a record only if the other lines are records too,"
-            f" so write each line that is a value as {AS_VALUE}"
-        )
+        return "it is a whole record, but most other lines are not; write them as records too"
     # Business data has keys and values too, so only a partition with an offset marks an export.
     spellings = {name.lower(): name for name in sorted(names) if name.isascii()}
     value = next((spellings[name] for name in _VALUE_NAMES if name in spellings), None)
@@ -119,6 +85,5 @@ def _whole_record_advice(field_names: Iterable[str]) -> str:
     return (
         "if it is a record that a tool such as kcat -J or kafka-ui has exported,"
         f" jq -c '{{key: .{key}, value: .{value}}}' takes the keys and values from such lines"
-        " (jq before 1.7 rounds numbers of more than 15 digits);"
-        f" otherwise write each line as {AS_VALUE}"
+        " (jq before 1.7 rounds numbers of more than 15 digits)"
     )

@@ -3,8 +3,8 @@
     {"key": "user-7", "value": {"page": "/"}, "headers": {"source": "web"}}
 
 `produce` accepts every line that `consume` writes, and writes the same record; its `topic`,
-`offset` and `delivery_count` are ignored, and so are `decoded` and `key_decoded` unless a schema is
-named. Lines with missing or unknown fields are refused. A missing `value` is an error and not a
+`offset` and `delivery_count` are ignored. `decoded` and `key_decoded` are written only if a schema
+is named. Lines with missing or unknown fields are refused. A missing `value` is an error and not a
 tombstone, which needs `"value": null`.
 """
 
@@ -113,6 +113,15 @@ def parse_record(
     if check is not None and not record.key:
         check(record, number)
     return parsed
+
+
+def is_record(line: bytes) -> bool:
+    """Return whether `parse_record` accepts this line."""
+    try:
+        parse_record(line, 1)
+    except InvalidInput:
+        return False
+    return True
 
 
 def _json_field_to_bytes(

@@ -1,13 +1,11 @@
 """Finds the usual mistakes in records that a user gives: the input of `produce` and of `test-app`,
-and the seed records of a topic. Each caller decides whether a finding is an error or a warning."""
+and the seed records of a topic."""
 
 from __future__ import annotations
 
 import contextlib
 import json
-import re
 from collections.abc import Mapping, Sequence
-from pathlib import PurePath
 from typing import Any, Final
 
 from kcluster.text_formats import jsonl
@@ -18,24 +16,41 @@ ONE_RECORD_A_LINE: Final = (
     "write each record on its own line, as jq -c does; for an array, jq -c '.[]'"
 )
 
-_HEADER: Final = rb'(?:"?[^\d\s",;][^",;\t]*"?(?:[,;\t] ?|$))+'
-"""A line of column names. No name is empty or begins with a digit."""
-
 
 def is_json_document(lines: Sequence[bytes]) -> bool:
-    """Return whether the lines begin with JSON that spans several lines, or are a single array of
-    objects. `lines` has at least one line, and no empty ones."""
+    """Return whether the lines begin with JSON that spans several lines. Its end may be missing,
+    because a stream is judged by its beginning. `lines` has at least one line, and no empty
+    ones."""
     first = b"".join(lines[0].split())
-    if first in (b"[", b"{", b"[{") or (len(lines) == 1 and first.startswith(b"[{")):
+    if first in (b"[", b"{", b"[{"):
         return True
-    if not first.startswith((b"[", b"{")):
+    if len(lines) == 1 or not first.startswith((b"[", b"{")):
         return False
     text = b"\n".join(lines).decode(errors="replace").lstrip()
     try:
         _, end = json.JSONDecoder().raw_decode(text)
+    except json.JSONDecodeError as error:
+        return error.pos == len(text)
     except (ValueError, RecursionError):
         return False
     return "\n" in text[:end]
+
+
+def is_export(line: bytes) -> bool:
+    """Return whether `consume -o jsonl` may have printed this line, with its record's position."""
+    names = (parse_json_object(line) or {}).keys()
+    return names >= {"topic", "partition", "offset"} and jsonl.is_record(line)
+
+
+def json_problem(line: bytes) -> str:
+    """Return why a line is not one JSON value, or "" if it is one."""
+    try:
+        json.loads(line.decode(), parse_int=str)  # Python limits the digits of an int.
+    except json.JSONDecodeError as error:
+        return f"{error.msg.removesuffix(' at')} at column {error.colno}"
+    except RecursionError:
+        return "it is nested too deeply"
+    return ""
 
 
 def are_envelopes(lines: Sequence[bytes]) -> bool:
@@ -51,14 +66,6 @@ def _is_envelope(line: bytes) -> bool:
     return bool(names & {"value", "value_base64"}) and (
         "key" in names or names <= set(jsonl.FIELDS)
     )
-
-
-def csv_header_warning(source: str, first_line: bytes) -> str:
-    """Return a warning if each line becomes a record value although the input seems to be CSV with
-    a header. Return "" otherwise. `source` is the name of the input."""
-    if PurePath(source).suffix.lower() in (".csv", ".tsv") and re.fullmatch(_HEADER, first_line):
-        return f"{source} seems to begin with a header, which becomes a record like any other line"
-    return ""
 
 
 def age_limit_ms(configs: Mapping[str, str | None]) -> int | None:

@@ -53,6 +53,10 @@ class LineReader:
         """The start of a line whose end has not arrived yet."""
         self._ends_with_cr = False
 
+    def peek_unfinished_line(self, size: int) -> bytes:
+        """Return at most `size` bytes of the line whose end has not arrived yet."""
+        return bytes(self._rest[:size])
+
     def feed(self, chunk: bytes, *, is_last: bool = False) -> list[bytes]:
         """Add the next chunk of input, and return the lines that it completes. With `is_last`, also
         return a final line without a line end. Sets `problem` when a line cannot be decoded, or is

@@ -1,4 +1,4 @@
-"""Which input `produce` warns of, and which files it refuses."""
+"""Which input `produce` refuses, and which it stores as given."""
 
 from __future__ import annotations
 
@@ -18,75 +18,54 @@ from kcluster.errors import ApiError, ErrorCode, InvalidInput
 from kcluster.text_formats.jsonl import InputRecord
 
 
-def read(file: Path) -> list[tuple[int, bytes]]:
+def read(file: Path, *, checks_format: bool = True) -> list[tuple[int, bytes]]:
     def read_chunk(descriptor: int) -> bytes:
         return os.read(descriptor, 1000)
 
     with produce_input.open_input(file) as stream:
         reader = produce_input.make_line_reader(stream.name, "auto", is_json=False, delimiter=None)
-        chunks = produce_input.read_lines(stream, reader, read_chunk, checks_format=True)
+        chunks = produce_input.read_lines(stream, reader, read_chunk, checks_format=checks_format)
         return [line for lines in chunks for line in lines]
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 @pytest.mark.parametrize(
-    ("name", "text", "warning"),
+    ("text", "refusal"),
     [
-        ("a.json", '\n{\n  "a": 1\n}\n', "is a JSON document"),
-        ("a.json", '[ {\n  "a" : 1\n} ]', "is a JSON document"),
-        ("a.json", '{"a": 1,\n "b": 2}\n', "is a JSON document"),
-        ("a.json", '[{"a": 1}, {"a": 2}]', "is a JSON document"),
-        ("a.jsonl", '{"topic":"t","partition":0,"offset":0,"value":"x"}\n', "-i jsonl"),
-        ("a.jsonl", '{"topic":"t","partition":0,"offset":0,"payload":"x"}\n', "kcat -J"),
-        ("a.jsonl", '\n{"Value":"x","Offset":0,"Key":"k","Partition":0}\n', "a.jsonl: line 2 "),
-        ("a.CSV", "id;name\n1;tea\n", "begin with a header"),
-        ("a.jsonl", '{"sensor": 1, "value": 2}\n{"sensor": 2, "value": 3}\n', ""),
-        ("a.jsonl", '{"timestamp": "2014-04-01", "value": 2}\n', ""),
-        ("a.jsonl", '[{"a": 1}]\n[{"a": 2}]\n', ""),
-        ("a.log", "[INFO] started\n[1] stopped\n", ""),
+        ('\n{\n  "a": 1\n}\n', "is a JSON document"),
+        ('[ {\n  "a" : 1\n} ]', "is a JSON document"),
+        ('{"a": 1,\n "b": 2}\n', "is a JSON document"),
+        pytest.param('[{"a": 1},\n' + '{"a": 2},\n' * 200 + "3]", "is a JSON document", id="long"),
+        ('{"topic":"t","partition":0,"offset":0,"value":"x"}\n', "is an export"),
+        ('{"topic":"t","partition":0,"offset":0,"value_base64":"/w=="}\n', "is an export"),
+        ("\n tea\n\x02ab", "is binary"),
+        ('[{"a": 1}, {"a": 2}]', ""),
+        ('{"key": "k", "value": 1}\n', ""),
+        ('{"topic":"t","partition":0,"offset":0,"value":"x","error":"late"}\n', ""),
+        ('{"topic":"t","partition":0,"offset":0,"payload":"x"}\n', ""),
+        ('{"id": 1\n{"id": 2}\n', ""),
+        ("id;name\n1;tea\n", ""),
+        ('[{"a": 1}]\n[{"a": 2}]\n', ""),
+        ("[INFO] started\n[1] \x1b[1mstopped\a\n", ""),
+        pytest.param("started\n" * 200 + "\x08\n", "", id="late control character"),
     ],
 )
-def test_lines_in_another_format_get_one_warning_and_are_still_read(
-    name: str,
-    text: str,
-    warning: str,
-    encoding: str,
-    tmp_path: Path,
-    capsys: pytest.CaptureFixture[str],
+def test_input_in_another_format_is_refused_unless_it_is_named_as_lines(
+    text: str, refusal: str, encoding: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    (tmp_path / name).write_text(text, encoding=encoding, newline="\r\n")
+    file = tmp_path / "a.csv"
+    file.write_text(text, encoding=encoding, newline="\r\n")
+    if refusal:
+        with pytest.raises(InvalidInput, match=refusal):
+            read(file)
     lines = enumerate(text.encode().splitlines(), 1)
-    assert read(tmp_path / name) == [(number, line) for number, line in lines if line]
-    printed = capsys.readouterr().err
-    assert warning in printed
-    assert printed.count("warning: ") == (1 if warning else 0)
+    assert read(file, checks_format=not refusal) == [(at, line) for at, line in lines if line]
+    assert capsys.readouterr().err == ""
 
 
-@pytest.mark.parametrize(
-    ("value", "warning"),
-    [
-        ("a.json", "--file a.json"),
-        ("@a.json", "--file a.json"),
-        ('{"key": "k", "value": 1}', "-i jsonl"),
-        ('{\n"a": 1\n}', ""),
-        (".", ""),
-        ("", ""),
-        pytest.param("x" * 5000, "", id="longer than a path"),
-    ],
-)
-def test_a_value_that_names_a_file_or_is_a_record_gets_a_warning(
-    value: str,
-    warning: str,
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    monkeypatch.chdir(tmp_path)
-    (tmp_path / "a.json").touch()
-    produce_input.warn_of_value(value)
-    printed = capsys.readouterr().err
-    assert warning in printed
-    assert bool(printed) == bool(warning)
+def test_an_export_is_refused_as_the_value_too(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main.run(["produce", "t", '{"topic":"t","partition":0,"offset":0,"value":"x"}']) == 2
+    assert "-i jsonl" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(("name", "why"), [("missing", "No such file"), (".", "Is a directory")])
@@ -101,7 +80,7 @@ def test_a_value_and_a_file_exclude_each_other(capsys: pytest.CaptureFixture[str
     assert "a value and --file cannot be used together" in capsys.readouterr().err
 
 
-def test_a_retention_that_cannot_be_read_is_taken_as_the_default(
+def test_a_retention_that_cannot_be_read_refuses_nothing(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def refuse(*_: Any) -> None:
@@ -109,8 +88,9 @@ def test_a_retention_that_cannot_be_read_is_taken_as_the_default(
 
     monkeypatch.setattr(target_topic, "connect_admin", refuse)
     topic = target_topic.TargetTopic("orders", ConnectionTarget(), "", session=Mock())
-    topic.check_sent_records([InputRecord(3, b"tea", timestamp_ms=1_600_000_000_000)])
-    assert "not known (TOPIC_AUTHORIZATION_FAILED) but is 7d" in capsys.readouterr().err
+    records = [InputRecord(3, b"tea", timestamp_ms=1_600_000_000_000)]
+    assert topic.prepare_block(records, None) == records
+    assert capsys.readouterr().err == ""
 
 
 def test_a_rate_does_not_make_up_for_a_pause_of_the_input(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""A JSON line that can be read in two ways gets one warning, whose advice works."""
+"""A JSON line that can be read in two ways is refused, and the hint of the error works."""
 
 from __future__ import annotations
 
@@ -14,11 +14,8 @@ import pytest
 
 import kcluster
 from kcluster.basics.partitions import TopicPartition
-from kcluster.cli.commands import produce
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.text_formats import jsonl
-from kcluster.text_formats.ambiguous_lines import AS_VALUE
 from kcluster.text_formats.record_file import read_records
 from kcluster.text_formats.record_json import format_json_line
 from kcluster.wire.records.batches import Record
@@ -35,7 +32,7 @@ OWN_DATA = {
     '{"value":21.5}': b"21.5",
     '{"value":"on"}': b"on",
 }
-"""Lines that are read as whole records, with the values that 0.5.0 stores."""
+"""Lines that may be whole records, with the values that they then have."""
 
 EXPORTS = {
     "kcat": '{"topic":"t","partition":0,"offset":3,"ts":1,"key":"ada","payload":"tea"}',
@@ -46,50 +43,49 @@ EXPORTS = {
 }
 
 
-def read(tmp_path: Path, *lines: str) -> tuple[list[tuple[Any, Any]], list[str]]:
-    """Return the keys and values of a seed file with these lines, and its warnings."""
-    path = tmp_path / "seed.jsonl"
-    path.write_text("\n".join(lines))
-    warnings: list[str] = []
-    records = read_records(path, 1, warn=warnings.append)
-    return [(record.key, record.value) for record in records], warnings
+def read(tmp_path: Path, *lines: str, name: str = "seed.txt") -> list[tuple[Any, Any]]:
+    """Return the keys and values of a seed file with these lines."""
+    (tmp_path / name.rpartition(":")[2]).write_text("\n".join(lines))
+    return [(record.key, record.value) for record in read_records(name, 1, directory=tmp_path)]
 
 
-def spell_as_value(warning: str, line: str) -> str:
-    [spelling] = re.findall(r"as (\{.*?LINE\})", warning)
-    return str(spelling).replace("LINE", line)
+def refusal(tmp_path: Path, *lines: str, name: str = "seed.txt") -> InvalidInput:
+    """Return the error for these lines, after checking that its hint stores each as a value."""
+    with pytest.raises(InvalidInput) as raised:
+        read(tmp_path, *lines, name=name)
+    [as_lines] = re.findall(r"lines:\S+", raised.value.hint)
+    values = [(None, line.encode()) for line in lines if line]
+    assert read(tmp_path, *lines, name=as_lines) == values
+    return raised.value
 
 
 @pytest.mark.parametrize("line", OWN_DATA)
-def test_own_data_that_is_read_as_a_record_gets_both_spellings(line: str, tmp_path: Path) -> None:
-    stored, [warning] = read(tmp_path, '{"key": "a", "value": 1}', "", line, line)
-    assert stored[1:] == [(None, OWN_DATA[line])] * 2
-    assert warning.startswith(f"{tmp_path}/seed.jsonl: line 3 ")
-    assert read(tmp_path, spell_as_value(warning, line)) == ([(None, line.encode())], [])
-    [field] = re.findall("add (.*) to it", warning)
-    assert read(tmp_path, f"{{{field}, {line[1:]}") == ([(None, OWN_DATA[line])], [])
+def test_own_data_that_may_be_a_record_is_refused(line: str, tmp_path: Path) -> None:
+    error = refusal(tmp_path, '{"key": "a", "value": 1}', "", line)
+    assert error.what.startswith(f"{tmp_path}/seed.txt: line 3 ")
+    [as_jsonl] = re.findall(r"jsonl:\S+", error.hint)
+    assert read(tmp_path, line, name=as_jsonl) == [(None, OWN_DATA[line])]
+    assert read(tmp_path, f'{{"key": null, {line[1:]}') == [(None, OWN_DATA[line])]
 
 
 @pytest.mark.parametrize("line", EXPORTS.values(), ids=list(EXPORTS))
-def test_an_export_that_is_read_as_a_value_gets_both_spellings(line: str, tmp_path: Path) -> None:
-    stored, [warning] = read(tmp_path, "tea", "", line, line)
-    assert stored[1:] == [(None, line.encode())] * 2
-    assert warning.startswith(f"{tmp_path}/seed.jsonl: line 3 ")
-    assert read(tmp_path, spell_as_value(warning, line)) == ([(None, line.encode())], [])
-    assert read(tmp_path, run_jq(warning, line)) == ([(b"ada", b"tea")], [])
+def test_the_export_of_another_tool_is_refused(line: str, tmp_path: Path) -> None:
+    error = refusal(tmp_path, "tea", "", line, line)
+    assert ("line 3 " in error.what, "jsonl:" in error.hint) == (True, False)
+    assert read(tmp_path, run_jq(error.why, line)) == [(b"ada", b"tea")]
 
 
-def run_jq(warning: str, text: str) -> str:
+def run_jq(advice: str, text: str) -> str:
     if shutil.which("jq") is None:
         pytest.skip("jq is not installed")
-    [program] = re.findall("jq -c '(.*?)'", warning)
+    [program] = re.findall("jq -c '(.*?)'", advice)
     return subprocess.check_output(["jq", "-c", program], input=text, text=True)
 
 
 def test_the_advice_keeps_the_keys_after_a_first_line_without_one(tmp_path: Path) -> None:
     text = '{"Value":"milk","Offset":2,"Partition":0,"Headers":{}}\n' + EXPORTS["kafka-ui"]
-    _, [warning] = read(tmp_path, text)
-    assert read(tmp_path, run_jq(warning, text)) == ([(None, b"milk"), (b"ada", b"tea")], [])
+    why = refusal(tmp_path, *text.splitlines()).why
+    assert read(tmp_path, run_jq(why, text)) == [(None, b"milk"), (b"ada", b"tea")]
 
 
 @pytest.mark.parametrize(
@@ -101,28 +97,25 @@ def test_the_advice_keeps_the_keys_after_a_first_line_without_one(tmp_path: Path
         '{"value":1}{"value":2}',
     ],
 )
-def test_a_record_with_a_slip_in_its_json_gets_a_warning(line: str, tmp_path: Path) -> None:
-    stored, [warning] = read(tmp_path, line, line, '{"key":"c","value":3}')
-    assert stored[0] == (None, line.encode())
-    assert "line 1 " in warning
-    assert "is not one JSON object" in warning
-    spelled = AS_VALUE.replace("LINE", json.dumps(line))
-    assert read(tmp_path, spelled) == ([(None, line.encode())], [])
+def test_a_record_with_a_slip_in_its_json_is_refused(line: str, tmp_path: Path) -> None:
+    error = refusal(tmp_path, line, line, '{"key":"c","value":3}')
+    assert ("line 1 " in error.what, "is not one JSON object" in error.why) == (True, True)
 
 
-def test_own_data_that_is_refused_as_a_record_gets_its_spelling(tmp_path: Path) -> None:
-    line = '{"timestamp":"2014-04-01 00:00:00","value":18.3}'
-    with pytest.raises(InvalidInput) as raised:
-        read(tmp_path, line)
-    assert read(tmp_path, spell_as_value(raised.value.why, line)) == ([(None, line.encode())], [])
+def test_own_data_that_is_no_valid_record_can_be_named_as_lines(tmp_path: Path) -> None:
+    refusal(tmp_path, '{"timestamp":"2014-04-01 00:00:00","value":18.3}')
 
 
-def test_a_whole_record_among_values_gets_a_warning(tmp_path: Path) -> None:
-    record = '{"key":"ada","value":"tea"}'
-    stored, [warning] = read(tmp_path, "1", "2", record)
-    assert (stored[2], "line 3 " in warning) == ((None, record.encode()), True)
-    lines = [spell_as_value(warning, "1"), spell_as_value(warning, "2"), record]
-    assert read(tmp_path, *lines) == ([(None, b"1"), (None, b"2"), (b"ada", b"tea")], [])
+def test_a_whole_record_among_values_is_refused(tmp_path: Path) -> None:
+    assert "line 3 " in refusal(tmp_path, "1", "2", '{"key":"ada","value":"tea"}').what
+
+
+@pytest.mark.parametrize("name", ["a.json", "a.JSONL", "a.ndjson"])
+@pytest.mark.parametrize("line", ["// orders", '{"id": 2},', '{"id": 2}{"id": 3}', "tea"])
+def test_only_a_json_file_must_have_json_lines(line: str, name: str, tmp_path: Path) -> None:
+    assert "line 2 is not JSON" in refusal(tmp_path, '{"id": 1}', line, name=name).what
+    assert len(read(tmp_path, '{"id": 1}', line)) == 2
+    assert len(read(tmp_path, '{"id": 1}', '"tea"', "[1]", "9" * 5000, name=name)) == 4
 
 
 @pytest.mark.parametrize(
@@ -143,11 +136,11 @@ def test_a_whole_record_among_values_gets_a_warning(tmp_path: Path) -> None:
         '{"value_base64": "/w==", "timestamp": 1}',
     ],
 )
-def test_a_line_with_one_reading_gets_no_warning(line: str, tmp_path: Path) -> None:
-    assert read(tmp_path, line)[1] == []
+def test_a_line_with_one_reading_is_read(line: str, tmp_path: Path) -> None:
+    assert len(read(tmp_path, line)) == 1
 
 
-def test_no_line_with_a_key_and_a_value_gets_a_warning(tmp_path: Path) -> None:
+def test_no_line_with_a_key_and_a_value_is_refused(tmp_path: Path) -> None:
     others: dict[str, Any] = {"topic": "t", "offset": 1, "timestamp": 1, "headers": {}}
     lines = [
         json.dumps({**key, "value": 1, **dict(fields)})
@@ -155,60 +148,35 @@ def test_no_line_with_a_key_and_a_value_gets_a_warning(tmp_path: Path) -> None:
         for count in range(len(others) + 1)
         for fields in itertools.combinations(others.items(), count)
     ]
-    assert read(tmp_path, *lines)[1] == []
+    assert len(read(tmp_path, *lines)) == len(lines)
 
 
-def test_the_output_of_consume_gets_no_warning(tmp_path: Path) -> None:
+def test_the_output_of_consume_is_read(tmp_path: Path) -> None:
     for value, key, headers in KINDS:
         record = ConsumerRecord(TopicPartition("t", 0), Record(value, key, headers))
-        assert read(tmp_path, format_json_line(record).decode()) == ([(key, value)], [])
+        assert read(tmp_path, format_json_line(record).decode()) == [(key, value)]
 
 
-def test_our_own_files_and_the_lines_of_the_manual_get_no_warning(tmp_path: Path) -> None:
-    files = [*ROOT.glob("examples/*/*.jsonl"), *ROOT.glob("tests/**/*.jsonl")]
-    texts = [path.read_text() for path in files]
-    for page in (ROOT / "README.md", *ROOT.glob("docs/**/*.md"), *ROOT.glob("examples/*/*.md")):
-        texts += re.findall(r"""(?m)(?:^|')(\{".*\})(?:$|')""", page.read_text())
-    read_count = 0
-    for text in texts:
-        try:
-            warnings = read(tmp_path, text)[1]
-        except UsageError:
-            continue
-        read_count += 1
-        assert warnings == [], text[:200]
-    assert read_count > len(files)
+def test_the_files_of_the_examples_are_read() -> None:
+    files = list(ROOT.glob("examples/*/*.jsonl"))
+    assert files
+    for file in files:
+        assert read_records(file, 1)
 
 
-def test_a_warning_has_no_control_character_and_nothing_of_the_line(tmp_path: Path) -> None:
-    path = tmp_path / "a\x1b[2J\n.jsonl"
+def test_an_error_has_no_control_character_and_nothing_of_the_line(tmp_path: Path) -> None:
     for line in (READING, EXPORTS["kcat"]):
         fields = {**json.loads(line), "topic": "[red]\x1b" * 10_000}
-        path.write_text(json.dumps(fields))
-        warnings: list[str] = []
-        read_records(path, 1, warn=warnings.append)
-        [warning] = warnings
-        assert (warning.isprintable(), "[red]" in warning) == (True, False)
+        with pytest.raises(InvalidInput) as raised:
+            read(tmp_path, json.dumps(fields), name="a\x1b[2J\n.jsonl")
+        text = raised.value.what + raised.value.why + raised.value.hint
+        assert (text.isprintable(), "[red]" in text) == (True, False)
 
 
-def test_produce_warns_once_and_takes_a_lone_value_as_meant(
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    parse = produce._make_line_parser(produce.InputFormat.JSONL, None, "a.jsonl")
-    for number, line in enumerate([b'{"value": 1}', *[READING.encode()] * 100], 1):
-        assert parse(line, number) == jsonl.parse_record(line, number)
-    printed = capsys.readouterr()
-    [warning] = printed.err.splitlines()
-    assert (printed.out, warning.startswith("warning: a.jsonl: line 2 ")) == ("", True)
-
-
-def test_run_trials_logs_the_warning_of_an_input(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_run_trials_takes_the_format_of_an_input(tmp_path: Path) -> None:
     path = tmp_path / "in.jsonl"
     path.write_text(f"{READING}\n" * 10)
     # The missing file ends the call before a cluster starts.
-    with pytest.raises(UsageError, match="cannot read"):
-        kcluster.run_trials(["true"], {"in": path, "other": tmp_path / "missing"})
-    [entry] = caplog.records
-    assert (entry.name, "in.jsonl: line 1 " in entry.message) == ("kcluster.cluster", True)
+    for file, error in ((path, "two ways"), (f"lines:{path}", "cannot read .*missing")):
+        with pytest.raises(UsageError, match=error):
+            kcluster.run_trials(["true"], {"in": file, "other": tmp_path / "missing"})

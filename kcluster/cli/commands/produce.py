@@ -5,9 +5,11 @@ from __future__ import annotations
 import enum
 import os
 import sys
-from collections.abc import Iterable
-from contextlib import closing, nullcontext, suppress
+from collections.abc import Callable, Iterable
+from contextlib import ExitStack, closing, nullcontext, suppress
+from functools import cache, partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import typer
 
@@ -31,12 +33,15 @@ from kcluster.client.producer import Producer
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.text_formats import record_lines
-from kcluster.text_formats.ambiguous_lines import WholeRecordCheck
 from kcluster.text_formats.jsonl import InputRecord, Parse, parse_record
 from kcluster.text_formats.record_template import expand_escapes
 from kcluster.wire.records.batches import Header
 from kcluster.wire.records.compression import Compression
 from kcluster.wire.records.schema_ids import HEADER_ENDING
+
+if TYPE_CHECKING:
+    from kcluster.cli.records.decoded_check import DecodedCheck
+    from kcluster.registry.client import RegistryClient
 
 app = typer.Typer()
 
@@ -103,8 +108,8 @@ def produce(
     input_format: InputFormat | None = option(
         "-i, --input",
         "lines: each line is a value. jsonl: each line is a JSON object, as printed by"
-        " kcluster consume -o jsonl. The default is lines, with a warning if the input seems to be"
-        " something else.",
+        " kcluster consume -o jsonl. The default is lines, but then an indented JSON document,"
+        " binary data and an export are refused.",
     ),
     encoding: str = option(
         "--encoding NAME",
@@ -155,8 +160,8 @@ def produce(
 ) -> None:
     """Write records to a topic.
 
-    A topic that does not exist is created, unless the cluster forbids that. With -i jsonl, it gets
-    the partitions that the records name.
+    A topic that does not exist is created, unless the cluster forbids that. In such a topic,
+    -i jsonl places the records by their keys, and ignores the partitions that the lines name.
 
     A record that is given up after --delivery-timeout may have been written nevertheless. With
     --no-idempotence, each retry after --request-timeout may be stored as a duplicate.
@@ -177,7 +182,9 @@ def produce(
         why = "the value is a single record, but --file writes one record per line"
         hint = command_with_name("produce", topic, f" --file {shell_quote(str(file))}{at}")
         raise InvalidInput("a value and --file cannot be used together", why, hint)
-    checks_format = input_format is None
+    checks_format = input_format is None and encoding != record_lines.BINARY
+    if checks_format and value is not None:
+        produce_input.check_is_no_export("the value", os.fsencode(value))
     input_format = input_format or InputFormat.LINES
     delimiter = _parse_delimiter(key_delimiter, key, input_format)
     headers = _parse_headers(header or [])
@@ -204,7 +211,7 @@ def produce(
         transaction_timeout_ms=_parse_timeout_ms("--transaction-timeout", transaction_timeout),
     )
     key_bytes = None if key is None else os.fsencode(key)
-    parse = _make_line_parser(input_format, delimiter, produce_input.input_name(file))
+    parse = _make_line_parser(input_format, delimiter)
     schemas = {"key": (key_schema, key_message), "value": (schema, message)}
     if any(pair != (None, None) for pair in schemas.values()):
         from kcluster.registry.record_serde import make_encoding_line_parser
@@ -226,7 +233,16 @@ def produce(
         produce_input.open_input(file) as stream,
         # Its background thread must not use the transport while that is closed.
         closing(Producer(transport, settings)._dropping_at_close()) as producer,
+        ExitStack() as stack,
     ):
+        if input_format is InputFormat.JSONL:
+            parse = _with_decoded_check(
+                parse,
+                partial(connection_options.find_registry, cluster, bootstrap, registry),
+                stack,
+                checks_keys=key is None and key_schema is None,
+                checks_values=schema is None,
+            )
         key_hint = _key_hint(input_format, is_single=whole or value is not None)
         session = ProduceSession(
             producer=producer, settings=settings, topic=topic, at=at, rate=rate, key_hint=key_hint
@@ -238,18 +254,15 @@ def produce(
         if whole:
             lines = produce_input.read_whole(stream, session.read_chunk, is_json=schema is not None)
         elif value is None:
-            is_plain_text = checks_format and encoding != record_lines.BINARY
             lines = produce_input.read_lines(
                 stream,
                 reader,
                 session.read_chunk,
                 checks_format=checks_format,
-                suggests_whole=is_plain_text and delimiter is None,
+                has_delimiter=delimiter is not None,
             )
         else:
             lines = [[(1, os.fsencode(value))]]
-            if checks_format:
-                produce_input.warn_of_value(value)
         scope = nullcontext() if transaction is None else session.in_transaction(aborts=abort)
         with session.flush_and_report_on_exit(), scope:
             if transaction is not None and is_typed:
@@ -260,10 +273,9 @@ def produce(
                     checks_subject = False
                     _warn_if_subject_exists(topic, cluster, bootstrap, registry)
                 if block:
-                    with session.holding_back(block):
-                        target.prepare_for_block(block, key_bytes, partition)
-                    session.send_block(block, key_bytes, headers, partition)
-                    target.check_sent_records(block)
+                    is_jsonl = input_format is InputFormat.JSONL
+                    records = target.prepare_block(block, partition) if is_jsonl else block
+                    session.send_block(records, key_bytes, headers, partition)
 
 
 def _check_whole_input(
@@ -340,12 +352,39 @@ def _check_transaction(
 # --- from lines to records ------------------------------------------------------------------
 
 
-def _make_line_parser(
-    input_format: InputFormat, delimiter: bytes | None, source: str = produce_input.STANDARD_INPUT
+def _with_decoded_check(
+    parse: Parse,
+    find_registry: Callable[[], RegistryClient | None],
+    stack: ExitStack,
+    *,
+    checks_keys: bool,
+    checks_values: bool,
 ) -> Parse:
+    """Return a parser that also checks the schema ids of a line against the target's registry, if
+    there is one. Only the first line with a decoded key or value looks for that registry, and
+    `stack` closes its client."""
+
+    @cache
+    def find_check() -> DecodedCheck | None:
+        if (client := find_registry()) is None:
+            return None
+        from kcluster.cli.records.decoded_check import DecodedCheck
+
+        stack.enter_context(client)
+        return DecodedCheck(client, checks_keys=checks_keys, checks_values=checks_values)
+
+    def parse_and_check(line: bytes, number: int) -> InputRecord | None:
+        record = parse(line, number)
+        if record and (record.decoded or record.key_decoded) and (check := find_check()):
+            check.check(record)
+        return record
+
+    return parse_and_check
+
+
+def _make_line_parser(input_format: InputFormat, delimiter: bytes | None) -> Parse:
     if input_format is InputFormat.JSONL:
-        check = WholeRecordCheck(source, output.warning, is_format_guessed=False).check
-        return lambda line, number: parse_record(line, number, check) if line.strip() else None
+        return lambda line, number: parse_record(line, number) if line.strip() else None
     if delimiter is None:
         return lambda line, number: InputRecord(number, line)
 

@@ -42,7 +42,7 @@ def test_app(
     input: list[str] | None = option(
         "-i, --input TOPIC=FILE",
         "Records for a topic that the program reads: one value in each line, or lines as kcluster"
-        " consume -o jsonl prints them. Use the second form if a value has a field `value`."
+        " consume -o jsonl prints them. TOPIC=lines:FILE and TOPIC=jsonl:FILE name the format."
         " A file has 10 to 20,000 records, and at most 16 MiB. They replace the topic's records in"
         " kcluster.toml. Can be repeated. With --feed, only FILE.",
     ),
@@ -63,8 +63,8 @@ def test_app(
     ),
     lookup: list[str] | None = option(
         "--lookup TOPIC=FILE",
-        "Records for a topic that is written before the program starts. They replace the topic's"
-        " records in kcluster.toml.",
+        "Records for a topic that is written before the program starts, as for --input. They"
+        " replace the topic's records in kcluster.toml.",
     ),
     results: list[str] | None = option(
         "--results TOPIC", "Compare only this topic, not all that get results; can be repeated."

@@ -1,8 +1,7 @@
-"""Reads the input of `kcluster produce`, and warns if it seems to have another format."""
+"""Reads the input of `kcluster produce`, and refuses it if it clearly has another format."""
 
 from __future__ import annotations
 
-import os
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -10,12 +9,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any
 
-from kcluster.basics.command_hints import shell_quote
 from kcluster.basics.text_decoding import TextDecoder, decode_text
-from kcluster.cli.framework import output
 from kcluster.errors import InvalidInput, KclusterError
-from kcluster.text_formats import ambiguous_lines, record_checks
-from kcluster.text_formats.jsonl import InputRecord, Parse, parse_record
+from kcluster.text_formats import record_checks
+from kcluster.text_formats.jsonl import InputRecord, Parse
 from kcluster.text_formats.record_lines import AUTO, BINARY, LINE_BYTES_MAX, LineReader
 
 STANDARD_INPUT = "the input"
@@ -25,8 +22,13 @@ Lines = list[tuple[int, bytes]]
 USE_WHOLE = "--whole writes all of it unchanged as one record"
 USE_ENCODING = "--encoding names another encoding, such as windows-1252, utf-16-le or utf-16-be"
 USE_BINARY = "--encoding binary writes the lines unchanged"
+USE_LINES = "-i lines writes each line as a value"
 
-TEXT_BYTES = b"\t\n\f\r\x1b" + bytes(range(0x20, 0x7F)) + bytes(range(0x80, 0x100))
+BEGINNING_BYTES = 1024
+"""Only this much of the input is searched for control characters, so that a stray one in a long log
+does not make the log binary."""
+
+TEXT_BYTES = b"\a\t\n\v\f\r\x1b" + bytes(range(0x20, 0x7F)) + bytes(range(0x80, 0x100))
 """The bytes of text in UTF-8. Other control characters are a sign of binary data."""
 
 
@@ -98,27 +100,27 @@ def read_lines(
     read_chunk: Callable[[int], bytes],
     *,
     checks_format: bool,
-    suggests_whole: bool = False,
+    has_delimiter: bool = False,
 ) -> Iterator[Lines]:
-    """Yield the lines of each chunk of the input, as soon as it arrives. With `checks_format`, the
-    first lines that arrive together are judged by `warn_of_format`. With `suggests_whole`, the
-    first line with control characters gets a warning."""
+    """Yield the lines of each chunk of the input, as soon as it arrives.
+
+    With `checks_format`, raise InvalidInput if the first lines that arrive together are not meant
+    as values. With `has_delimiter`, for -K, they may have control characters."""
     number = 0
     is_last = False
     while not is_last:
         chunk = b"" if stream.file is None else read_chunk(stream.file.fileno())
         is_last = not chunk
         lines = reader.feed(chunk, is_last=is_last)
-        if checks_format:
-            filled = [(line, at) for at, line in enumerate(lines, number + 1) if line.strip()]
-            if filled:
-                checks_format = False
-                warn_of_format(stream.name, filled)
-        # A regular expression would take five times as long as `translate`.
-        if suggests_whole and b"".join(lines).translate(None, TEXT_BYTES):
-            suggests_whole = False
-            what = f"{stream.name} is binary, but it is split into records at each newline byte"
-            output.warning(f"{what}; {USE_WHOLE}, and -i lines turns off this warning")
+        if checks_format and (filled := [line for line in lines if line.strip()]):
+            checks_format = False
+            if not has_delimiter:
+                unfinished = reader.peek_unfinished_line(BEGINNING_BYTES)
+                _check_is_text(stream.name, b"\n".join([*filled, unfinished]))
+            _check_are_values(stream.name, filled)
+        elif checks_format and reader.problem is not None:
+            # A Protobuf message often begins with a newline byte, which is not an empty record.
+            raise reader.problem
         numbered = list(enumerate(lines, number + 1))
         number += len(lines)
         if stream.skips_empty_lines:
@@ -145,47 +147,22 @@ def parse_blocks(chunks: Iterable[Lines], parse: Parse, size: int) -> Iterator[l
             yield block
 
 
-def warn_of_format(source: str, numbered_lines: Sequence[tuple[bytes, int]]) -> None:
-    """Print a warning if these lines, which become values, seem to have another format."""
-    lines = [line for line, _ in numbered_lines]
+def _check_is_text(source: str, content: bytes) -> None:
+    if content[:BEGINNING_BYTES].translate(None, TEXT_BYTES):
+        why = "it has control characters, and each newline byte in it would end a record"
+        raise InvalidInput(f"{source} is binary", why, f"{USE_WHOLE}; {USE_BINARY}")
+
+
+def _check_are_values(source: str, lines: Sequence[bytes]) -> None:
     if record_checks.is_json_document(lines):
-        what = f"{source} is a JSON document, but each of its lines becomes a record"
-        output.warning(f"{what}; {USE_WHOLE}; or {record_checks.ONE_RECORD_A_LINE}")
-    elif record_checks.are_envelopes(lines) and _is_whole_record(lines[0]):
-        _warn_of_envelopes(source)
-    elif warning := ambiguous_lines.value_lines_warning(source, numbered_lines):
-        output.warning(f"{warning}; then add -i jsonl; -i lines turns off this warning")
-    elif warning := record_checks.csv_header_warning(source, lines[0]):
-        output.warning(warning)
+        why = "each of its lines would become a record; jq -c '.[]' splits an array into lines"
+        raise InvalidInput(f"{source} is a JSON document", why, f"{USE_WHOLE}; {USE_LINES}")
+    check_is_no_export(source, lines[0])
 
 
-def warn_of_value(value: str) -> None:
-    """Print a warning if the value of a single record names a file, also in curl's form @FILE, or
-    the standard input, or if it is a whole record."""
-    name = value.removeprefix("@")
-    if value == "-":
-        output.warning("the value of the record is -; without a value, the standard input is read")
-    elif os.path.isfile(name):  # noqa: PTH113 - Path.is_file raises an error for a long value
-        what = f"{name} is a file, but the value of the record is its name"
-        fix = (
-            f"--file {shell_quote(name)} writes its lines, or with --whole all of it as one record"
-        )
-        output.warning(f"{what}; {fix}")
-    elif _is_whole_record(os.fsencode(value)):
-        _warn_of_envelopes(STANDARD_INPUT)
-
-
-def _is_whole_record(line: bytes) -> bool:
-    """Whether -i jsonl would accept this line."""
-    try:
-        parse_record(line, 1)
-    except InvalidInput:
-        return False
-    return True
-
-
-def _warn_of_envelopes(source: str) -> None:
-    output.warning(
-        f"{source} has envelopes of consume -o jsonl, and each whole envelope becomes a value;"
-        " -i jsonl writes the records in them, and -i lines turns off this warning"
-    )
+def check_is_no_export(source: str, line: bytes) -> None:
+    """Raise InvalidInput if a line that would become a value comes from `consume -o jsonl`."""
+    if record_checks.is_export(line):
+        what = f"{source} is an export of kcluster consume -o jsonl"
+        why = "each whole line would become a value, and the records would lose their keys"
+        raise InvalidInput(what, why, f"-i jsonl writes the exported records; {USE_LINES}")

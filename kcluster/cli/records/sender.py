@@ -163,27 +163,15 @@ class ProduceSession:
                 self._poll(INPUT_CHECK_MS)
         return os.read(descriptor, CHUNK_BYTES)
 
-    def wait_for_topic(self) -> int:
-        """Wait until the producer knows the topic, and return the number of its partitions.
+    def wait_for_topic(self, records: Sequence[InputRecord]) -> int:
+        """Wait until the producer knows the topic, which it creates if necessary. Return the number
+        of its partitions, or 0 if the topic is refused.
 
-        A record must have been sent; if the record fails first, its error is raised.
-        """
-        while not (count := self.producer._partition_count(self.topic)):
-            self._poll(INPUT_CHECK_MS)
-        return count
-
-    def wait_for_partitions(self, count: int) -> int:
-        """Wait until the producer knows `count` partitions of the topic, and return how many it
-        knows. These are fewer if the topic is refused. No record needs to have been sent."""
-        timeout_ms = self.settings.delivery_timeout_ms
-        return self.producer._await_partition_count(self.topic, count, timeout_ms)
-
-    @contextmanager
-    def holding_back(self, records: Sequence[InputRecord]) -> Iterator[None]:
-        """Report these records as not acknowledged if an error or Ctrl-C ends the `with` block,
-        because they were read and will not be sent."""
+        If an error or Ctrl-C ends the wait, `records` are reported as not acknowledged, because
+        they were read and will not be sent."""
         try:
-            yield
+            timeout_ms = self.settings.delivery_timeout_ms
+            return self.producer._await_partition_count(self.topic, timeout_ms)
         except BaseException:
             self._sent += len(records)
             raise

@@ -58,8 +58,7 @@ class Project:
         self.path = path
         self._content = read_toml(path) if path else {}
         self.warnings: list[str] = []
-        """Warnings for the user, such as about a records file that is probably not read as
-        intended."""
+        """Warnings for the user, such as about a table that is not applied."""
         self.parsed_schemas: dict[str, Schema | None] | None = None
         self.checked_topics: set[str] = set()
         """The topics whose seed records have been validated. `ProjectPlan` caches this and
@@ -265,7 +264,7 @@ class Project:
             file = self.topics[topic].records
             if not file:
                 return []
-            return read_records(self.resolve_path(file), 1, warn=self.warnings.append)
+            return read_records(file, 1, directory=self.resolve_path("."))
 
     def _parse_acls(self, index: int, table: t.AclTable) -> list[Acl]:
         named = {kind: name for kind in RESOURCES if (name := getattr(table, kind))}

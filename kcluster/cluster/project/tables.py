@@ -34,7 +34,8 @@ class TopicTable(ProjectTable, frozen=True):
     partitions: Count | None = None
     replicas: Annotated[int, msgspec.Meta(ge=1, lt=1 << 15)] | None = None
     records: str = ""
-    """The path of a file with the records that the topic begins with."""
+    """The path of a file with the records that the topic begins with. It may begin with the
+    format of the file, `lines:` or `jsonl:`."""
     config: dict[str, Any] = {}
 
 

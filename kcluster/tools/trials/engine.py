@@ -202,13 +202,12 @@ def _prepare(
     plan: TrialPlan, on_progress: Callable[[str], object], warn: Callable[[str], object]
 ) -> SharedSetup:
     """Read the files and the addresses that the plan names. Raises UsageError."""
-    # The cluster of each run reports the warnings of kcluster.toml and its seed files again.
+    # The cluster of each run reports the warnings of kcluster.toml again.
     cluster_spec = _make_cluster_spec(plan, _without_repeats(warn))
     inputs = [
-        read_input_file("" if plan.feed else topic, file, warn=warn)
-        for topic, file in plan.inputs.items()
+        read_input_file("" if plan.feed else topic, file) for topic, file in plan.inputs.items()
     ]
-    lookups = [read_input_file(topic, file, 1, warn) for topic, file in plan.lookups.items()]
+    lookups = [read_input_file(topic, file, 1) for topic, file in plan.lookups.items()]
     services = dependencies.parse_dependencies(plan)
     mask = dependencies.make_mask(plan, services)
     setup = SharedSetup(

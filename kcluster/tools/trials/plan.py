@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, TypedDict
 
@@ -13,7 +13,7 @@ from kcluster.cluster.program_env import names_first_broker, parse_address_varia
 from kcluster.errors import InvalidInput
 from kcluster.text_formats import jsonl
 from kcluster.text_formats.record_checks import parse_json_object
-from kcluster.text_formats.record_file import read_records
+from kcluster.text_formats.record_file import path_without_format, read_records
 from kcluster.tools.trials.program_checks.options import CheckOptions, Expectation, InputText
 from kcluster.tools.trials.program_checks.results import FindingKind, decode_text
 
@@ -71,7 +71,8 @@ class TrialPlan(msgspec.Struct, frozen=True, kw_only=True):
 
     program: Sequence[str]
     inputs: Mapping[str, str | Path]
-    """The file for each topic that the program reads. With `feed`, one file by any name."""
+    """The file for each topic that the program reads. With `feed`, one file by any name. The
+    name of a file may begin with its format, `lines:` or `jsonl:`."""
     expect: Expectation = "at-least-once"
     strict: bool = False
     """Whether warnings fail, too."""
@@ -221,13 +222,7 @@ class InputFile(msgspec.Struct, frozen=True):
         ]
 
 
-def read_input_file(
-    topic: str,
-    file: str | Path,
-    min_records: int = RECORDS_MIN,
-    warn: Callable[[str], object] = lambda _: None,
-) -> InputFile:
+def read_input_file(topic: str, file: str | Path, min_records: int = RECORDS_MIN) -> InputFile:
     """Read the records for a topic from a file, which must have at least `min_records`. Raises
-    InvalidInput. `warn` gets a sentence if the file may be meant otherwise than it is read."""
-    path = Path(file).expanduser()
-    return InputFile(topic, path, read_records(path, min_records, EXAMPLE, warn))
+    InvalidInput."""
+    return InputFile(topic, path_without_format(file), read_records(file, min_records, EXAMPLE))

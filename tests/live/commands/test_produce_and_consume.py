@@ -44,7 +44,8 @@ def consumed(topic: str, *words: str) -> str:
 
 
 @pytest.mark.extended
-def test_records_go_round_through_json(cluster: LiveCluster, topic: str) -> None:
+def test_records_go_round_through_json(cluster: LiveCluster) -> None:
+    topic = cluster.topic(configs={"retention.ms": "-1"})
     lines = (
         '{"value": {"a": 1}, "key": "k", "timestamp": 1700000000000, "headers": {"h": null}}\n'
         '{"value": null, "key": "gone", "timestamp": 1700000000001}\n'
@@ -52,7 +53,7 @@ def test_records_go_round_through_json(cluster: LiveCluster, topic: str) -> None
     )
     assert produce(topic, lines.encode("utf-16"), "-i", "jsonl")[0] == 0
     written = consumed(topic, "-o", "jsonl")
-    copy = cluster.topic(f"{topic}-copy")
+    copy = cluster.topic(f"{topic}-copy", configs={"retention.ms": "-1"})
     assert produce(copy, written.encode(), "-i", "jsonl")[0] == 0
     assert consumed(copy, "-o", "jsonl") == written.replace(topic, copy)
     assert [json.loads(line).get("value") for line in written.splitlines()] == [

@@ -88,21 +88,22 @@ def test_the_hint_for_a_group_keeps_the_offsets_that_it_had(orders: str) -> None
     assert sorted(consume(orders, "-g", orders).stdout.split()) == ["0", "2"]
 
 
-def test_records_older_than_the_retention_get_one_warning(cluster: LiveCluster) -> None:
+def test_records_older_than_the_retention_are_refused(cluster: LiveCluster) -> None:
     topic = cluster.topic(configs=WEEK)
-    [warning] = warnings(produce(topic, "-i", "jsonl", "-q", lines=aged(6, 8, 9)))
-    assert "line 2 is 8 d" in warning and f"the retention of topic {topic} is 7d" in warning
-    follow_hint(warning)
-    assert warnings(produce(topic, "-i", "jsonl", lines=aged(8))) == []
+    assert warnings(produce(topic, "-i", "jsonl", lines=aged(6))) == []
+    refused = produce(topic, "-i", "jsonl", lines=aged(6, 8, 9) + "\n")
+    assert (refused.returncode, "line 2 at once" in refused.stderr) == (2, True)
+    assert f"the retention of topic {topic} is 7d" in refused.stderr
+    follow_hint(refused.stderr)
+    assert warnings(produce(topic, "-i", "jsonl", lines=aged(6, 8, 9))) == []
+    assert consume(topic, "--from", "start").stdout == "tea\n" * 4
 
 
 @pytest.mark.extended
 @pytest.mark.parametrize(
     "configs", [{"cleanup.policy": "compact"}, {"message.timestamp.type": "LogAppendTime"}], ids=str
 )
-def test_old_records_that_stay_get_no_warning(
-    cluster: LiveCluster, configs: dict[str, str]
-) -> None:
+def test_old_records_that_stay_are_written(cluster: LiveCluster, configs: dict[str, str]) -> None:
     topic = cluster.topic(configs=WEEK | configs)
     assert warnings(produce(topic, "-i", "jsonl", lines=aged(8))) == []
 
@@ -110,24 +111,35 @@ def test_old_records_that_stay_get_no_warning(
 def test_a_file_is_read_only_with_its_option(topic: str, tmp_path: Path) -> None:
     file = tmp_path / "my orders.txt"
     file.write_text("Köln\r\n\r\nBonn\r\n\r\n", encoding="utf-16")
-    [warning] = warnings(produce(topic, str(file)))
-    assert f"--file '{file}' writes its lines" in warning
+    assert warnings(produce(topic, str(file))) == []
     assert warnings(produce(topic, "--file", str(file), lines="not read\n")) == []
     assert consume(topic, "--from", "start").stdout == f"{file}\nKöln\nBonn\n"
 
 
 def test_a_record_without_an_acknowledgement_is_not_called_written(topic: str) -> None:
     result = produce(topic, "-", "--acks", "0")
-    assert "the standard input" in warnings(result)[0]
     assert ("1 record sent" in result.stderr, "✓" in result.stderr) == (True, False)
 
 
-def test_envelopes_are_values_without_their_option(topic: str) -> None:
-    envelope = '{"key": "k", "value": "tea"}\n'
-    [warning] = warnings(produce(topic, lines=envelope * 2))
-    assert "-i jsonl" in warning
-    assert warnings(produce(topic, "-i", "lines", lines=envelope)) == []
-    assert consume(topic, "--from", "start").stdout == envelope * 3
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("lines", "option", "stored"),
+    [
+        ('{\n"id": 1\n}', "--whole", '[|{\n"id": 1\n}]'),
+        ('{\n"id": 1\n}', "-i lines", '[|{][|"id": 1][|}]'),
+        ("\n\x03tea\n\x02ab", "--whole", "[|\n\x03tea\n\x02ab]"),
+        ("\x03tea\n\x02ab", "--encoding binary", "[|\x03tea][|\x02ab]"),
+        ('{"topic":"t","partition":0,"offset":0,"key":"k","value":"tea"}', "-i jsonl", "[k|tea]"),
+    ],
+)
+def test_input_in_another_format_needs_the_option_that_the_error_names(
+    cluster: LiveCluster, lines: str, option: str, stored: str
+) -> None:
+    topic = cluster.topic()
+    refused = produce(topic, lines=lines)
+    assert (refused.returncode, option in refused.stderr) == (2, True)
+    assert warnings(produce(topic, *option.split(), lines=lines)) == []
+    assert consume(topic, "--from", "start", "-f", "[%k|%s]").stdout == stored
 
 
 def test_the_name_of_a_partition_gets_a_warning_unless_it_is_a_topic(orders: str) -> None:
@@ -167,12 +179,12 @@ def test_a_compacted_topic_asks_for_keys(
 @pytest.mark.parametrize(
     "words", [[], pytest.param(["--transaction", "import"], marks=pytest.mark.extended)]
 )
-def test_a_new_topic_gets_the_partitions_of_an_export(orders: str, words: list[str]) -> None:
+def test_a_new_topic_gets_all_records_of_an_export(orders: str, words: list[str]) -> None:
     export = sorted(consume(orders, "--from", "start", "-o", "jsonl").stdout.splitlines())
     copy = f"{orders}-copy"
     assert warnings(produce(copy, "-i", "jsonl", *words, lines="\n".join(export))) == []
-    copied = consume(copy, "--from", "start", "-f", "%p=%s ").stdout
-    assert sorted(copied.split()) == ["0=0", "1=1", "2=2"]
+    copied = consume(copy, "--from", "start", "-f", "%s ").stdout
+    assert sorted(copied.split()) == ["0", "1", "2"]
 
 
 @pytest.mark.extended
@@ -206,10 +218,8 @@ def test_any_bytes_of_a_whole_file_come_back_unchanged(topic: str, tmp_path: Pat
     assert subprocess.check_output(command) == b"".join(b"%d %s" % (len(c), c) for c in contents)
 
 
-def test_only_binary_input_is_told_of_the_option_for_one_record(topic: str) -> None:
+def test_control_characters_are_allowed_in_named_lines_and_with_a_delimiter(topic: str) -> None:
     message = "\n\x08order-17\x12\x04book"
-    [warning] = warnings(produce(topic, lines=message))
-    assert "--whole" in warning
     assert not warnings(produce(topic, "-i", "lines", lines=message))
     assert not warnings(produce(topic, "-K", "\\x1f", lines="key\x1fvalue\n"))
     assert not warnings(produce(topic, lines="\x1b[1mcafé\tau lait\r\n"))

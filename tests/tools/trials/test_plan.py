@@ -23,7 +23,7 @@ RECORDS = [f'{{"key":"k{n}","value":{value}}}' for n, value in enumerate(VALUES)
 
 
 def read(directory: Path, content: bytes | list[str], least: int = RECORDS_MIN) -> InputFile:
-    path = directory / "orders.jsonl"
+    path = directory / "orders.txt"
     path.write_bytes(content if isinstance(content, bytes) else "\n".join(content).encode())
     return read_input_file("in", path, least)
 
@@ -31,7 +31,7 @@ def read(directory: Path, content: bytes | list[str], least: int = RECORDS_MIN) 
 def refusal(directory: Path, content: bytes | list[str]) -> str:
     with pytest.raises(UsageError) as error:
         read(directory, content)
-    assert str(directory / "orders.jsonl") in error.value.what
+    assert str(directory / "orders.txt") in error.value.what
     return f"{error.value.what}: {error.value.why}"
 
 
