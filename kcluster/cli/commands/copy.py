@@ -68,11 +68,15 @@ def copy(
         " run.",
     ),
     mask: Path | None = option("--mask FILE", "Replace personal fields by the rules in this file."),
-    strict: bool = flag(
-        "--strict", "Refuse the copy if a rule of --mask finds nothing, or a topic has no rule."
+    strict: bool | None = option(
+        "--strict/--no-strict",
+        "Whether a rule of --mask that finds nothing, or a topic without a rule, is an error. By"
+        " default it is. With --strict, so is a table for a topic that is not copied.",
     ),
     no_schemas: bool = flag(
-        "--no-schemas", "Copy no schemas. Masks still read those of the source."
+        "--no-schemas",
+        "Copy no schemas, and keep the schema ids in records whatever they mean in the target."
+        " Masks still read the schemas of the source.",
     ),
     replicas: int | None = option(
         "-r, --replicas N", "Replicas of new topics, instead of as many as in the source.", min=1

@@ -15,7 +15,7 @@ from kcluster.client.admin import connect_admin
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.client_core.offset_spec import OffsetSpec, OffsetSpecType
 from kcluster.errors import UsageError
-from kcluster.tools.copy.masks.masking import MaskWarning, TopicMasker
+from kcluster.tools.copy.masks.masking import NO_STRICT, MaskWarning, TopicMasker
 from kcluster.tools.copy.records import RecordCopier
 from kcluster.tools.copy.request import CopyEndpoint
 from kcluster.tools.copy.run import named_topics
@@ -36,7 +36,7 @@ def open_masker(
     The check uses a sample of each topic. The check and the yielded function raise UsageError if
     the rules are refused.
 
-    With `strict`, warnings are refusals too, as in `kcluster copy --strict`. `strict=None` is like
+    With `strict`, warnings are refusals too, as in `kcluster copy`. `strict=None` is like
     True, but allows rules for topics that are not read.
     """
     masks = TopicMasker(file, source.registry)
@@ -55,7 +55,7 @@ def open_masker(
         if refusals := [warning for warning in warnings if warning.is_mistake or is_strict]:
             why = "\n".join(f"{warning.topic}: {warning.text}" for warning in refusals)
             hints = (warning.hint for warning in refusals if warning.hint)
-            raise _mask_error(what, why, next(hints, "--no-strict, which makes this a warning"))
+            raise _mask_error(what, why, next(hints, NO_STRICT))
         warn_once((warning.topic, warning.text) for warning in warnings)
 
     def mask_record(consumed: ConsumerRecord) -> ConsumerRecord:
@@ -81,7 +81,7 @@ def open_masker(
     selection = RecordSelection(last=None if start.place is OffsetSpecType.START else 1)
     tasks = [TopicCopyTask(name, selection, masks.mask_function(name)) for name in names]
     with RecordCopier(source.brokers, source.brokers, tasks, follows=False) as reader:
-        reader.sample_masked_topics(
+        reader.sample_topics(
             masks.dry_run_on_record
         )  # Sampling only reads, so it needs no other target.
     for line in masks.plan_lines():

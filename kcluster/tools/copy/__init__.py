@@ -24,5 +24,6 @@ Records
 
 Schemas and masks
     schemas       copies schemas with their ids to another registry; `schema_follower` repeats that
+    schema_ids    refuses records whose schema id is taken in the target
     masks/        replaces personal data in records
 """

@@ -137,9 +137,9 @@ class RecordCopier:
         self._run_until_done(run_concurrently(checks))
         return [copy.stopped for copy in copies if copy.stopped]
 
-    def sample_masked_topics(self, on_record: Callable[[str, Record], object]) -> None:
+    def sample_topics(self, on_record: Callable[[str, Record], object]) -> None:
         """Call `on_record` with the topic and the record, for the oldest and newest records of some
-        partitions of each masked topic. This writes nothing."""
+        partitions of each topic whose records are masked or checked. This writes nothing."""
         self._run_until_done(self._refresh_metadata())
         for task in filter(lambda task: task.change, self._tasks):
             self._run_until_done(sample_records(self._turns, self._source, task, on_record))

@@ -64,9 +64,9 @@ class CopyRequest:
     sample: float | None = None
     """`RecordSelection` describes `last`, `keys` and `sample`."""
     mask: str | Path | None = None
-    strict: bool = False
+    strict: bool | None = None
     """Whether every warning about the masks prevents the copy, and not only a warning about a
-    likely mistake."""
+    likely mistake. None is like True, but allows rules for topics that are not copied."""
     schemas: bool = True
     """Whether schemas are copied. Masks use the registry of the source in any case."""
     replicas: int | None = None

@@ -31,18 +31,21 @@ from kcluster.errors import (
     NotFound,
     UsageError,
 )
+from kcluster.registry.client import RequestFailed
 from kcluster.tools.copy import acls, groups
 from kcluster.tools.copy.groups import SourceGroupOffsets
-from kcluster.tools.copy.masks.masking import MaskWarning, TopicMasker
+from kcluster.tools.copy.masks.masking import NO_STRICT, MaskWarning, TopicMasker
 from kcluster.tools.copy.open_transactions import describe_open_transactions
 from kcluster.tools.copy.records import RecordCopier
 from kcluster.tools.copy.report import CopyPlan, CopyProblem, CopyReport, CopyResult, CopyWatcher
 from kcluster.tools.copy.request import CopyEndpoint, CopyRequest
 from kcluster.tools.copy.schema_follower import SchemaFollower
+from kcluster.tools.copy.schema_ids import OTHER_WAYS, SchemaIdCheck
 from kcluster.tools.copy.schemas import SchemaCopy
 from kcluster.tools.copy.task import PartitionProblem, TopicCopyTask
 from kcluster.tools.copy.topics import TargetTopics, TopicPlan, final_alter_cli_args, is_internal
 from kcluster.wire.acl import Acl
+from kcluster.wire.records.batches import Record
 
 STEP_MS: Final = 200
 
@@ -114,6 +117,7 @@ class ClusterCopy:
         self._acls: list[Acl] = []
         rule_file = request.mask
         self._masks = None if rule_file is None else TopicMasker(Path(rule_file), source.registry)
+        self._id_check = self._plan_id_check()
         with contextlib.ExitStack() as stack, _as_usage_error("the copy cannot be planned"):
             self._source = stack.enter_context(connect_admin(source.brokers))
             self._target = stack.enter_context(connect_admin(target.brokers))
@@ -150,12 +154,16 @@ class ClusterCopy:
         self._schemas = self._plan_schemas()
         if self._schemas is not None:
             plan.schemas = self._schemas.plan_lines()
-            plan.refusals += [CopyProblem("schemas", text) for text in self._schemas.conflicts]
+            plan.refusals += [
+                CopyProblem("schemas", text, OTHER_WAYS) for text in self._schemas.conflicts
+            ]
         if self._masks is not None:
             plan.masks = self._masks.plan_lines()
             in_source = [topic.name for topic in here]
             unused = self._masks.unused_rule_table_warnings(in_source, self._topic_names)
-            self._classify_warnings(unused, plan.refusals, plan.notes)
+            self._classify_warnings(
+                unused, plan.refusals, plan.notes, is_strict=bool(self._request.strict)
+            )
         if self._request.has_record_filter:
             text = "not copied with a part of the records, so programs can read all of that part"
             self._add_plan_note("groups", text)
@@ -200,18 +208,36 @@ class ClusterCopy:
         """
         plans = [self._topics.plan_topic(topic, target_topics.get(topic.name)) for topic in topics]
         reasons = {plan.name: plan.refusal for plan in plans if plan.refusal}
-        refusals = [CopyProblem(name, text) for name, text in reasons.items()]
+        refusals = [
+            CopyProblem(plan.name, plan.refusal, plan.refusal_hint)
+            for plan in plans
+            if plan.refusal
+        ]
+        taken_ids: dict[str, CopyProblem] = {}
+
+        def try_record(name: str, record: Record) -> None:
+            if self._masks is not None and self._masks.mask_function(name):
+                self._masks.dry_run_on_record(name, record)
+            if self._id_check is not None and name not in taken_ids:
+                try:
+                    self._id_check.check_record(record)
+                except UsageError as error:
+                    taken_ids[name] = CopyProblem(name, f"{error.what}: {error.why}", error.hint)
+
         with self._open_record_copier([plan for plan in plans if not plan.refusal]) as records:
             foreign = records.find_foreign_records()
-            if self._masks is not None:
-                records.sample_masked_topics(self._masks.dry_run_on_record)
+            records.sample_topics(try_record)
+        refusals += taken_ids.values()
         for finding in foreign:
             if finding.tp.topic not in reasons:
                 reasons[finding.tp.topic] = finding.text
                 refusals.append(self._to_problem(finding))
         if self._masks is not None:
             names = [plan.name for plan in plans if not plan.refusal]
-            self._classify_warnings(self._masks.check_rules(names), refusals, warnings)
+            is_strict = self._request.strict is not False
+            self._classify_warnings(
+                self._masks.check_rules(names), refusals, warnings, is_strict=is_strict
+            )
             for name in names:
                 if text := self._masks.unmasked_duplicates_warning(name):
                     warnings.append(CopyProblem(name, text))
@@ -222,10 +248,25 @@ class ClusterCopy:
         mask_warnings: Iterable[MaskWarning],
         refusals: list[CopyProblem],
         warnings: list[CopyProblem],
+        *,
+        is_strict: bool,
     ) -> None:
         for warning in mask_warnings:
-            problems = refusals if warning.is_mistake or self._request.strict else warnings
-            problems.append(CopyProblem(warning.topic, warning.text, warning.hint))
+            if warning.is_mistake or is_strict:
+                refusals.append(CopyProblem(warning.topic, warning.text, warning.hint or NO_STRICT))
+            else:
+                warnings.append(CopyProblem(warning.topic, warning.text, warning.hint))
+
+    def _plan_id_check(self) -> SchemaIdCheck | None:
+        """Return the check of schema ids if the copy needs it. The check decodes every batch, so it
+        is left out for a target without schemas."""
+        registry = self._to.registry
+        if registry is None or self._from.registry is not None or not self._request.schemas:
+            return None
+        with contextlib.suppress(RequestFailed):  # The check reports this if a record has an id.
+            if not registry.request_as(list[str], "GET", "/subjects?deleted=true"):
+                return None
+        return SchemaIdCheck(registry)
 
     def _plan_schemas(self) -> SchemaCopy | None:
         source_registry = self._from.registry
@@ -298,11 +339,23 @@ class ClusterCopy:
         request = self._request
         tasks = []
         for plan in plans:
-            mask = masks.mask_function(plan.name) if masks else None
+            change = self._change_function(plan.name)
             rules = masks.rules_fingerprint(plan.name) if masks else ""
             label = f"{request.filter_options_text} {rules}"
-            tasks.append(TopicCopyTask(plan.name, request.selection, mask, label.strip()))
+            tasks.append(TopicCopyTask(plan.name, request.selection, change, label.strip()))
         return RecordCopier(self._from.brokers, self._to.brokers, tasks, follows=follows)
+
+    def _change_function(self, name: str) -> Callable[[Record], Record] | None:
+        """Return the function that checks and masks a record of this topic, if it needs one."""
+        mask = self._masks.mask_function(name) if self._masks else None
+        if (id_check := self._id_check) is None:
+            return mask
+
+        def check_and_mask(record: Record) -> Record:
+            id_check.check_record(record)
+            return mask(record) if mask else record
+
+        return check_and_mask
 
     # --- the copy
 

@@ -30,7 +30,7 @@ class TopicCopyTask:
     name: str
     selection: RecordSelection = RecordSelection()
     change: Callable[[Record], Record] | None = None
-    """Masks a record, the same way each time. Raises UsageError, which names the offset."""
+    """Checks or masks a record, the same way each time. Raises UsageError with the offset."""
     label: str = ""
     """The label names the options that select and change records, as the user gave them. A copy
     goes on after an interruption only with the same label."""

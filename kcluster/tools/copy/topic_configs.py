@@ -124,6 +124,24 @@ def settings_risking_loss(expected: Mapping[str, str], actual: Mapping[str, str]
     return names
 
 
+def settings_deleting_more(before: Mapping[str, str], after: Mapping[str, str]) -> list[str]:
+    """Return the names of the cleanup settings whose change lets a topic delete more records."""
+    before = CLEANUP_DEFAULTS | {**before}
+    after = CLEANUP_DEFAULTS | {**after}
+    policies = cleanup_policies(after)
+    if all(int_setting(after, name) < 0 for name in RETENTION):
+        policies.discard("delete")
+    limits = list(RETENTION) if "delete" in policies else []
+    if "compact" in policies:
+        limits += ["min.compaction.lag.ms", "delete.retention.ms"]
+    names = [POLICY] if policies - cleanup_policies(before) else []
+    for name in limits:
+        limit = int_setting(after, name)
+        if limit >= 0 and not 0 <= int_setting(before, name) <= limit:
+            names.append(name)
+    return names
+
+
 def cleanup_policies(values: Mapping[str, str]) -> set[str]:
     return {policy.strip() for policy in values.get(POLICY, "delete").split(",")}
 

@@ -6,9 +6,10 @@ which settings it refuses.
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import time
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from typing import Final, TypeVar
 
 import msgspec
@@ -20,8 +21,9 @@ from kcluster.client.replication_factors import ReplicaCounts
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import Operation, Pause
 from kcluster.client_core.results import Config, CreatedTopic, NewTopic, Topic
-from kcluster.errors import RETRIABLE, ApiError, ErrorCode
+from kcluster.errors import DENIALS, RETRIABLE, ApiError, ErrorCode
 from kcluster.tools.copy import topic_configs
+from kcluster.tools.copy.checkpoints import GROUP
 from kcluster.tools.copy.request import CopyRequest
 from kcluster.tools.copy.topic_configs import (
     CLEANUP_DEFAULTS,
@@ -66,6 +68,8 @@ class TopicPlan(msgspec.Struct):
     notes: list[str] = []
     refusal: str = ""
     """Why the topic cannot be copied."""
+    refusal_hint: str = ""
+    """What the user can do about the refusal."""
 
 
 def is_internal(topic: Topic) -> bool:
@@ -119,7 +123,7 @@ class TargetTopics:
             _raise_if_temporary(error)
             plan.refusal = f"the target does not create it: {_error_text(error)}"
             return plan
-        self._count_and_warn_of_retention(plan, self._plan_settings(plan, defaults))
+        self._count_and_check_retention(plan, self._plan_settings(plan, defaults))
         return plan
 
     def _plan_replicas(self, plan: TopicPlan, topic: Topic) -> Values:
@@ -217,13 +221,39 @@ class TargetTopics:
         if plan.settings_unprotected:
             plan.notes.append(_data_loss_warning(plan.settings_unprotected, "refuses"))
             after |= {name: during[name] for name in (POLICY, *RETENTION) if name in during}
+        own_values = {name: present[name] for name in topic_level_names - overrides.keys()}
+        self._refuse_deleting_more(plan, own_values, present, after)
         plan.notes += [
             f"{name} changes from {present[name]} to {after[name]} in the target"
             for name in sorted(topic_level_names)
-            if present[name] != after[name]
+            if present[name] != after[name] and not plan.refusal
         ]
         plan.notes = list(dict.fromkeys(plan.notes))
         return after
+
+    def _refuse_deleting_more(
+        self, plan: TopicPlan, own_values: Values, before: Values, after: Values
+    ) -> None:
+        """Refuse the topic if a change of `own_values` lets it delete more. These are the settings
+        that were made on the target's topic, and about which -X says nothing."""
+        after = {name: value for name, value in after.items() if value != UNKNOWN}
+        changed = topic_configs.settings_deleting_more(before, after)
+        names = [name for name in changed if name in own_values]
+        # After its first write, the topic has the settings that the copy has made.
+        if not names or plan.refusal or self._has_begun(plan):
+            return
+        after = CLEANUP_DEFAULTS | after
+        changes = ", ".join(f"{name} from {before[name]} to {after[name]}" for name in names)
+        plan.refusal = f"the target would delete more, since the copy changes its {changes}"
+        keep = " ".join(f"-X {name}={before[name]}" for name in names)
+        change = " ".join(f"-X {name}={after[name]}" for name in names)
+        plan.refusal_hint = f"{keep} to keep the target's settings, or {change} to change them"
+
+    def _has_begun(self, plan: TopicPlan) -> bool:
+        """Whether a copy has written to the target's topic before."""
+        with _ignoring_denials():
+            return TopicPartition(plan.name, 0) in self._target.committed(GROUP)
+        return False
 
     def _accepted_settings(self, plan: TopicPlan, values: Values) -> Values:
         """Return the settings that the target allows. The plan gets a note about the others."""
@@ -239,8 +269,9 @@ class TargetTopics:
                 plan.notes.append(f"{text}, so it is left out: {_error_text(error)}")
         return {name: value for name, value in sorted(values.items()) if name not in refused}
 
-    def _count_and_warn_of_retention(self, plan: TopicPlan, values: Values) -> None:
-        """Count the offsets, and warn of retention that deletes records after the copy."""
+    def _count_and_check_retention(self, plan: TopicPlan, values: Values) -> None:
+        """Count the offsets, and refuse a retention that deletes records right after the copy,
+        unless -X gives it."""
         partitions = [TopicPartition(plan.name, index) for index in range(plan.partitions)]
         ends = self._source.offsets(partitions)
 
@@ -271,8 +302,13 @@ class TargetTopics:
         retention = f"the retention of {format_duration(age_ms)}"
         keep = "-X retention.ms=-1 keeps them"
         if old > 0:
-            loss = f"up to {pluralize(old, 'record')} will be deleted right after the copy"
-            plan.notes.append(f"{loss}, as older than {retention}; {keep}")
+            count = pluralize(old, "record")
+            loss = f"up to {count} will be deleted right after the copy, as older than {retention}"
+            if "retention.ms" in self._request.config:
+                plan.notes.append(f"{loss}; {keep}")
+            elif not plan.refusal:
+                plan.refusal = loss
+                plan.refusal_hint = f"{keep}, and -X retention.ms={age_ms} accepts their deletion"
         elif self._request.has_record_filter:
             plan.notes.append(f"{retention} counts from the timestamps of the records; {keep}")
 
@@ -295,6 +331,11 @@ class TargetTopics:
         if 0 < plan.partitions_before < plan.partitions:
             self._target.add_partitions(plan.name, plan.partitions)
         self._target.do(_wait_for_leaders(plan))
+        if not (plan.partitions_before and self._has_begun(plan)):
+            # If the copy is interrupted before its first checkpoint, this offset tells the next run
+            # that the topic's settings are those of a copy.
+            with _ignoring_denials():
+                self._target.commit(GROUP, {TopicPartition(plan.name, 0): 0})
 
     def grow_topic(self, plan: TopicPlan, count: int) -> None:
         """Add partitions to the target's topic until it has `count`, as in the source."""
@@ -370,6 +411,16 @@ class TargetTopics:
                 if not lacking:
                     _raise_if_temporary(error)
         return lacking
+
+
+@contextlib.contextmanager
+def _ignoring_denials() -> Iterator[None]:
+    """Ignore that this user may not use GROUP. The copy of the records reports it with a hint."""
+    try:
+        yield
+    except ApiError as error:
+        if error.code not in DENIALS:
+            raise
 
 
 def _data_loss_warning(values: Values, verb: str) -> str:

@@ -373,9 +373,13 @@ def test_masks_that_miss_their_field_or_topic_are_refused_before_anything_is_wri
     result = copy('[order]\nvalue.customer.email = "email"')
     assert (result.returncode, "similar topic orders" in result.stdout) == (1, True)
     optional = '[orders]\nvalue.customer.email = "email"\nvalue.customer.fax = "digits"'
-    assert copy(optional, "--strict").returncode == 1
+    result = copy(optional)
+    assert (result.returncode, "--no-strict" in result.stdout) == (1, True)
+    other_table = '[orders]\nvalue.customer.email = "email"\n[invoices]\nkey = "text"'
+    assert copy(other_table, "--dry-run").returncode == 0
+    assert copy(other_table, "--strict").returncode == 1
     assert state(laptop) == before
-    result = copy(optional, "-o", "json")
+    result = copy(optional, "--no-strict", "-o", "json")
     assert (result.returncode, 'warning: orders: value.customer.fax = "' in result.stderr) == (
         0,
         True,
@@ -401,7 +405,7 @@ def test_a_new_topic_without_rules_is_called_unmasked_or_is_refused(
     (file := tmp_path / "mask.toml").write_text(f'[{first}]\nkey = "digits"')
     script = Script(lambda _: any(note.startswith(new) for note in script.notes))
     sides = (CopyEndpoint(name, ConnectionTarget(cluster=name)) for name in (source.name, LAPTOP))
-    request = CopyRequest(mask=file, follow=True, strict=is_strict)
+    request = CopyRequest(mask=file, follow=True, strict=None if is_strict else False)
     with ClusterCopy(next(sides), next(sides), request) as copy:
         source.topic(new)
         result = copy.execute_plan(script)

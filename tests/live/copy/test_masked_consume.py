@@ -173,10 +173,12 @@ def test_a_table_for_another_topic_is_refused_only_with_strict(source: Source) -
     assert_refused(source.consume(rules, "--strict"), "[payments] matches no topic")
 
 
-def test_a_key_or_header_that_repeats_a_masked_field_gets_one_warning(source: Source) -> None:
+def test_a_key_that_repeats_a_masked_field_is_refused_until_it_has_a_rule(source: Source) -> None:
     with source.cluster.producer() as producer:
         producer.send(source.name, FITTING, b"ann@private.org", [("email", b"other")])
-    assert source.consume(EMAIL, "-q").stderr.count("no rule: key, header.email") == 1
+    assert_refused(source.consume(EMAIL, "--no-strict"), 'try: key = "email"')
+    assert_masked(result := source.consume(f'{EMAIL}\nkey = "email"', "-q"))
+    assert result.stderr.count("no rule: header.email") == 1
 
 
 @pytest.mark.extended

@@ -126,10 +126,11 @@ def test_a_similar_field_in_the_records_that_lack_the_field_is_a_doubt(read: Rea
     assert "records have value.mail, without a rule" in warning.text
 
 
-def test_fields_with_the_name_or_the_value_of_a_masked_one_are_named(read: Read) -> None:
+def test_fields_with_the_name_or_the_common_value_of_a_masked_one_are_named(read: Read) -> None:
     masks = read('[t]\nvalue.by.email = "email"\nvalue.shop.email = "keep"')
-    value = {"by": {"email": ANN}, "to": {"email": "b"}, "login": ANN, "shop": {"email": ANN}}
-    masks.dry_run_on_record("t", Record(json.dumps(value).encode(), ANN.encode()))
+    word = "unknown"
+    value = {"by": {"email": word}, "to": {"email": "b"}, "login": word, "shop": {"email": word}}
+    masks.dry_run_on_record("t", Record(json.dumps(value).encode(), word.encode()))
     assert masks.unmasked_duplicates_warning("t").endswith(
         "no rule: key, value.login, value.to.email"
     )

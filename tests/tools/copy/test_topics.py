@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from typing import Any
 
@@ -12,7 +13,7 @@ from kcluster.client_core.results import Config, Offset, Partition, Topic
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.tools.copy import topic_configs
 from kcluster.tools.copy.request import CopyRequest
-from kcluster.tools.copy.topics import TargetTopics
+from kcluster.tools.copy.topics import TargetTopics, TopicPlan
 from kcluster.wire.messages import create_topics as ct
 from kcluster.wire.messages import describe_configs as dc
 from kcluster.wire.messages import incremental_alter_configs as ac
@@ -44,6 +45,14 @@ class Cluster:
         self.ignores = options.get("ignores")
         self.has_old_format = options.get("has_old_format")
         self.history: list[dict[str, str]] = []
+        self.progress: dict[Any, int] = {}
+        self.first_recent_offset = options.get("old_records", 0)
+
+    def committed(self, _group: str) -> dict[Any, int]:
+        return self.progress
+
+    def commit(self, _group: str, offsets: dict[Any, int]) -> None:
+        self.progress |= offsets
 
     def broker_ids(self) -> list[int]:
         return [1]
@@ -54,7 +63,8 @@ class Cluster:
     def offsets(self, partitions: list[Any], at: int = -1) -> dict[Any, Offset]:
         if at >= 0 and self.has_old_format:
             raise ApiError(ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT)
-        return {tp: Offset(100 if at == -1 else 0, -1, 1) for tp in partitions}
+        offset = self.first_recent_offset if at >= 0 else 100 if at == -1 else 0
+        return {tp: Offset(offset, -1, 1) for tp in partitions}
 
     def configs(self, _topic: str) -> list[Config]:
         own_configs = self.own or {}
@@ -217,3 +227,60 @@ def test_a_topic_in_the_old_message_format_does_not_end_the_plan() -> None:
         TOPIC, None
     )
     assert (plan.refusal, "message format" in plan.notes[0]) == ("", True)
+
+
+def planned(source: Any, target: Any, options: str = "") -> TopicPlan:
+    """Plan the copy with the settings of the -X in `options`."""
+    request = CopyRequest(config=dict(re.findall(r"-X (\S+)=(\S+)", options)))
+    topics = TargetTopics(source, target, request)
+    return topics.plan_topic(TOPIC, None if target.own is None else TOPIC)
+
+
+@pytest.mark.parametrize(
+    ("source", "target"),
+    [
+        ({}, {"cleanup.policy": "compact", "retention.ms": "-1"}),
+        ({}, {"retention.ms": "-1"}),
+        ({}, {"retention.ms": YEAR}),
+        ({"retention.bytes": "5"}, {"retention.bytes": "6"}),
+        ({"cleanup.policy": "compact"}, {"cleanup.policy": "delete"}),
+        ({"cleanup.policy": "compact"}, {"min.compaction.lag.ms": YEAR}),
+    ],
+)
+def test_a_change_that_deletes_more_is_refused_until_x_decides(source: Any, target: Any) -> None:
+    plan = planned(Cluster(source), Cluster(target))
+    assert "the target would delete more" in plan.refusal
+    keep, change = plan.refusal_hint.split(", or ")
+    kept = planned(Cluster(source), Cluster(target), keep)
+    assert not kept.refusal and target.items() <= kept.settings.items()
+    assert not planned(Cluster(source), Cluster(target), change).refusal
+
+
+@pytest.mark.parametrize(
+    ("source", "target"),
+    [
+        ({"retention.ms": "5"}, {}),
+        ({}, {"retention.ms": "5"}),
+        ({"retention.ms": "-1"}, {"cleanup.policy": "compact"}),
+        ({"cleanup.policy": "compact"}, {"cleanup.policy": "compact,delete", "retention.ms": "-1"}),
+    ],
+)
+def test_other_settings_of_an_existing_topic_follow_the_source(source: Any, target: Any) -> None:
+    assert copied(Cluster(source), Cluster(target)) == ""
+
+
+def test_the_settings_of_an_interrupted_copy_are_not_taken_for_those_of_the_owner() -> None:
+    source: Any = Cluster({})
+    target: Any = Cluster()
+    TargetTopics(source, target, CopyRequest()).prepare_topic(planned(source, target))
+    assert target.own == {"retention.ms": "-1"}
+    assert (copied(source, target), target.own) == ("", {})
+
+
+def test_records_that_retention_would_delete_at_once_are_refused_until_x_decides() -> None:
+    source = Cluster({}, old_records=3)
+    plan = planned(source, Cluster())
+    assert "up to 3 records will be deleted" in plan.refusal
+    for choice in plan.refusal_hint.split(", and "):
+        assert not planned(source, Cluster(), choice).refusal
+    assert not planned(Cluster({"cleanup.policy": "compact"}, old_records=3), Cluster()).refusal

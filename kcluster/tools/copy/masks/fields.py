@@ -31,7 +31,7 @@ class FieldMasker:
     matched which fields."""
 
     def __init__(self, pseudonyms: Pseudonymizer, *, lists_fields: bool = False) -> None:
-        """With `lists_fields`, the masker visits all fields to fill `clear` and `replaced`."""
+        """With `lists_fields`, the masker visits all fields to fill `clear`."""
         self._pseudonyms = pseudonyms
         self._lists_fields = lists_fields
         self.found_rules: set[MaskRule] = set()
@@ -46,8 +46,9 @@ class FieldMasker:
         self.clear: list[FieldPath] = []
         """The fields that have no rule, and are in no object with a rule."""
         self.clear_texts: list[tuple[FieldPath, str]] = []
+        """The strings and integers of the fields in `clear`."""
         self.replaced: dict[str, MaskRule] = {}
-        """The texts of the fields in `clear`, and the texts that rules have replaced."""
+        """The strings and integers that rules have replaced."""
         self.schema_ids: dict[str, int | str] = {}
         """The ids of the schemas with which the key and the value were decoded."""
 
@@ -68,8 +69,15 @@ class FieldMasker:
 
     def note_unmasked(self, path: FieldPath, value: object) -> None:
         self.clear.append(path)
-        if isinstance(value, str):
-            self.clear_texts.append((path, value))
+        if isinstance(value, str | int):
+            self.clear_texts.append((path, str(value)))
+
+    def note_replaced(self, value: object, rule: MaskRule) -> None:
+        if isinstance(value, str | int):
+            self.replaced[str(value)] = rule
+        elif isinstance(value, dict | list):
+            for item in value.values() if isinstance(value, dict) else value:
+                self.note_replaced(item, rule)
 
     def mask_value(
         self,
@@ -100,6 +108,7 @@ class FieldMasker:
         if not (masks or searches or self._lists_fields):
             return value
         if rule and rule.kind == "null":
+            self.note_replaced(value, rule)
             return None
         if isinstance(value, list):
             return [self.mask_value(item, searches, path, rule) for item in value]
@@ -115,8 +124,7 @@ class FieldMasker:
 
     def mask_scalar(self, value: Any, rule: MaskRule) -> Any:
         """Return what replaces a single value. Raises MaskingError."""
-        if self._lists_fields and isinstance(value, str):
-            self.replaced[value] = rule
+        self.note_replaced(value, rule)
         try:
             if not rule.kind.startswith(CONSTANT):
                 return self._pseudonyms.pseudonym_of(value, rule.kind)

@@ -2,7 +2,8 @@
 
 A rule that names nothing would let its field pass in clear without an error. So the plan tries the
 rules on the schemas and on a sample of each topic. A rule that has still found nothing is checked
-against each further record, and each further schema against its neighbouring versions.
+against each further record, and each further schema against its neighbouring versions. Each
+record is also checked for masked values that it repeats in a place without a rule.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from kcluster.registry.values import ValueDecoder
 from kcluster.tools.copy.masks.fields import FieldMasker
 from kcluster.tools.copy.masks.pseudonyms import Pseudonymizer, read_secret
 from kcluster.tools.copy.masks.records import RecordMasker, initial_searches
+from kcluster.tools.copy.masks.repeats import find_repeats, is_distinctive, may_repeat
 from kcluster.tools.copy.masks.rules import (
     FieldPath,
     MaskRule,
@@ -47,6 +49,9 @@ NAMED_MAX: Final = 12
 """A sentence names at most so many fields."""
 TWIN_LENGTH_MIN: Final = 6
 """Shorter texts are often equal by chance."""
+
+NO_STRICT: Final = "--no-strict, which makes this a warning"
+"""The hint for a refused `MaskWarning` that has none of its own."""
 
 
 class MaskWarning(NamedTuple):
@@ -96,11 +101,19 @@ class _TopicMaskState:
     warnings: dict[MaskWarning, None] = field(default_factory=dict)
     """The warnings about the topic's schemas, and about records that cannot be masked."""
     duplicates: _BoundedPathSet = field(default_factory=_BoundedPathSet)
-    """The fields without a rule that have the name or the value of a masked field."""
+    """The fields without a rule that have the name of a masked field, or its value if that value
+    may be equal by chance."""
+    lists_fields: bool = False
+    """Whether a record has needed the full search for repeats. Later records probably need it too,
+    so their fields are listed at once."""
 
     @property
     def has_masks(self) -> bool:
         return not all(rule.keeps_value for rule in self.uses)
+
+    @property
+    def has_mistake(self) -> bool:
+        return any(warning.is_mistake for warning in self.warnings)
 
 
 class TopicMasker:
@@ -126,8 +139,15 @@ class TopicMasker:
 
     def rules_fingerprint(self, name: str) -> str:
         """Return a string that changes with the topic's rules and the secret, and reveals
-        neither."""
-        rules = sorted((rule.path, rule.kind) for rule in self._topic_state(name).uses)
+        neither. A `keep` rule counts only if it makes an exception to a rule that masks, so a copy
+        that has stopped at a field can resume with a `keep` rule for that field."""
+        uses = self._topic_state(name).uses
+        masking = [rule for rule in uses if not rule.keeps_value]
+        rules = sorted(
+            (rule.path, rule.kind)
+            for rule in uses
+            if any(_covers(outer, rule) for outer in masking)
+        )
         return f"mask {self._pseudonyms.digest(f'label {rules}')[:6].hex()}" if rules else ""
 
     def has_masks(self, name: str) -> bool:
@@ -156,6 +176,9 @@ class TopicMasker:
                 text = f"{error.what}, so a copy stops there: {error.why}"
                 topic.warnings[MaskWarning(name, text, error.hint)] = None
         self._track_rule_matches(topic, masker, is_sample=True)
+        for repeat in find_repeats(masker):
+            if len(topic.warnings) < NAMED_MAX or not topic.has_mistake:
+                topic.warnings[MaskWarning(name, repeat.text, repeat.hint, is_mistake=True)] = None
         for value, rule in masker.replaced.items():
             if rule.kind == "digits" and re.fullmatch(r"[^@\s]*\d[^@\s]*@\S+", value):
                 text = f"{rule} keeps the letters of email addresses in the sample"
@@ -217,6 +240,8 @@ class TopicMasker:
             hint = f'rules under ["{name}"], or value = "keep" there if it has no personal data'
             yield MaskWarning(name, "it has no rule, so it is copied unmasked", hint)
         for rule, use in topic.uses.items():
+            if rule.keeps_value and topic.has_masks:
+                continue  # If it matches nothing, it exposes nothing. Its field may be rare.
             is_found = rule in self._found_rules
             near = use.similar_field(rule, use.instead) or (None if is_found else use.elsewhere)
             if near and is_found:
@@ -252,8 +277,13 @@ class TopicMasker:
         unproven = [
             rule for rule in topic.uses if not (rule.keeps_value or rule in self._found_rules)
         ]
-        masker = RecordMasker(self._pseudonyms, self._values, lists_fields=bool(unproven))
+        lists_fields = topic.lists_fields or bool(unproven)
+        masker = RecordMasker(self._pseudonyms, self._values, lists_fields=lists_fields)
         masked = masker.mask_record(record, list(topic.uses), topic.name)
+        needs_search = may_repeat(masked, masker.replaced)
+        if needs_search and not lists_fields:
+            topic.lists_fields = True
+            return self._mask_record(topic, record)
         self._track_rule_matches(topic, masker, is_sample=False)
         what = f"the record at offset {record.offset} of {topic.name} cannot be masked"
         if masker.schema_ids:
@@ -267,6 +297,8 @@ class TopicMasker:
                 if near := use.similar_field(rule, new):
                     raise UsageError(what, _typo_message(rule, near), _suggest_rule(near, rule))
                 use.instead.add(new)
+        if needs_search and (repeat := next(find_repeats(masker), None)):
+            raise UsageError(what, repeat.text, repeat.hint)
         return masked
 
     def _track_rule_matches(
@@ -328,9 +360,20 @@ class TopicMasker:
             topic.warnings[warning] = None
 
 
+def _covers(outer: MaskRule, rule: MaskRule) -> bool:
+    """Whether `outer` may name the field of `rule`, or an object around that field."""
+    pairs = zip(outer.path, rule.path, strict=False)
+    is_on_path = all(first == second or "*" in (first, second) for first, second in pairs)
+    return is_on_path and len(outer.path) <= len(rule.path)
+
+
 def _unmasked_duplicate_fields(masker: FieldMasker) -> list[FieldPath]:
     names = {rule.path[-1] for rule in masker.masked.values()}
-    values = {text for text in masker.replaced if len(text) >= TWIN_LENGTH_MIN}
+    values = {
+        text
+        for text in masker.replaced
+        if len(text) >= TWIN_LENGTH_MIN and not is_distinctive(text)
+    }
     same_value = [path for path, text in masker.clear_texts if text in values]
     same_name = [path for path in masker.clear if normalize_name(path[-1]) in names and path[1:]]
     return same_value + same_name

@@ -6,6 +6,7 @@ decoder has skipped reaches the target. Errors never quote a value of a record.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Sequence
 
 from kcluster.errors import UsageError
@@ -45,6 +46,8 @@ class RecordMasker(FieldMasker):
         is None if there is none."""
         super().__init__(pseudonyms, lists_fields=lists_fields)
         self._values = values
+        self._unmasked_parts: dict[FieldPath, tuple[bytes, Sequence[Header]]] = {}
+        """The key and the value if they have no rule, each with the headers of the record."""
 
     def mask_record(self, record: Record, rules: Sequence[MaskRule], topic: str) -> Record:
         """Return the masked record. Raises UsageError, which names its offset."""
@@ -80,6 +83,18 @@ class RecordMasker(FieldMasker):
         value = mask_or_raise(record.value, initial_searches("value", rules), "value")
         return Record(value, key, headers or (), record.timestamp, record.offset)
 
+    def fields_of_unmasked_part(self, path: FieldPath) -> list[tuple[FieldPath, str]]:
+        """Return the texts of the fields of a key or value that has no rule at all. The list is
+        empty for any other path, and if the part cannot be decoded."""
+        if path not in self._unmasked_parts:
+            return []
+        content, headers = self._unmasked_parts[path]
+        lister = FieldMasker(self._pseudonyms, lists_fields=True)
+        with contextlib.suppress(MaskingError, ValueError, RecursionError):
+            decoded = self._decode_with_schema(content, headers, path == ("key",))
+            lister.mask_value(decoded.value if decoded else json_text.parse(content), [], path)
+        return lister.clear_texts
+
     def _mask_part(
         self,
         content: bytes | None,
@@ -90,10 +105,13 @@ class RecordMasker(FieldMasker):
         rule = self.match_rule(searches, path)
         if self._lists_fields and not searches:
             self.note_unmasked(path, content and content.decode(errors="replace"))
+            if content and len(path) == 1:
+                self._unmasked_parts[path] = (content, headers)
         if not searches or not content:
             return content
         whole = rule.rule if rule else None
         if whole and whole.kind == "null":
+            self.note_replaced(content.decode(errors="replace"), whole)
             return None
         if whole and whole.keeps_value and not any(search.rest for search in searches):
             return content

@@ -1,0 +1,152 @@
+"""What a copy refuses by default, and that a copy with schemas gives readers the same records."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from kcluster import Cluster
+from kcluster.client import Consumer, Producer
+from kcluster.errors import CheckFailed, UsageError
+from kcluster.registry import values
+from kcluster.registry.client import RegistryClient, SchemaEntry
+from kcluster.tools.copy.masks.sampling import RECORDS_MAX
+from tests.support.live.command_line import ok
+from tests.support.registry.served import record
+
+pytestmark = [pytest.mark.live, pytest.mark.extended, pytest.mark.timeout(120)]
+
+OPTIONS = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
+
+
+@pytest.fixture(scope="module")
+def source(live_home: Path) -> Iterator[Cluster]:
+    with Cluster(1, OPTIONS, schema_registry=True) as cluster:
+        register(cluster, "taken-value", cents="int")
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def target(live_home: Path) -> Iterator[Cluster]:
+    with Cluster(1, OPTIONS, schema_registry=True) as cluster:
+        register(cluster, "users-value", age="int")
+        yield cluster
+
+
+def register(cluster: Cluster, subject: str, **fields: str) -> SchemaEntry:
+    with RegistryClient(cluster.schema_registry_url) as registry:
+        return registry.register(subject, SchemaEntry(json.dumps(record("Row", **fields))))
+
+
+def write(cluster: Cluster, topic: str, contents: list[bytes], **options: Any) -> None:
+    cluster.topic(topic, num_partitions=1)
+    with cluster.producer() as producer:
+        for value in contents:
+            producer.send(topic, value, **options)
+
+
+def committed_by_key(cluster: Cluster, topic: str) -> dict[bytes | None, list[object]]:
+    """The bytes and the decoded value of each committed record, in the order of each key."""
+    by_key: dict[bytes | None, list[object]] = {}
+    with (
+        RegistryClient(cluster.schema_registry_url) as registry,
+        Consumer(cluster.bootstrap, topic, isolation_level="read_committed") as consumer,
+    ):
+        decoder = values.ValueDecoder(registry, is_patient=True)
+        for consumed in consumer.read_to_end():
+            decoded = decoder.decode(consumed.value)
+            by_key.setdefault(consumed.key, []).append(decoded and (consumed.value, decoded.value))
+    return by_key
+
+
+def test_a_committed_reader_gets_the_same_records_in_the_order_of_each_key(
+    source: Cluster, target: Cluster
+) -> None:
+    entry = register(source, "ledger-value", balance="long")
+    with RegistryClient(source.schema_registry_url) as registry:
+        schema, _ = registry.parse_with_references(entry)
+    source.topic("ledger", num_partitions=3)
+    with Producer(source.bootstrap, transactional_id="ledger") as producer:
+
+        def send(numbers: range) -> None:
+            for n in numbers:
+                value = values.encode(schema, entry.id, {"balance": n}) if n % 5 else None
+                producer.send("ledger", value, b"%d" % (n % 7))
+            producer.flush()
+
+        with producer.transaction():
+            send(range(30))
+        with pytest.raises(KeyError), producer.transaction():
+            send(range(30, 60))
+            raise KeyError
+        with producer.transaction():
+            send(range(60, 90))
+    target.copy("ledger", source=source)
+    copied = committed_by_key(target, "ledger")
+    assert copied == committed_by_key(source, "ledger")
+    rows = [row for rows in copied.values() for row in rows]
+    assert (len(rows), rows.count(None)) == (60, 12)
+
+
+def test_an_id_of_the_target_is_refused_if_the_registry_of_the_source_is_unknown(
+    source: Cluster, target: Cluster, tmp_path: Path
+) -> None:
+    write(source, "taken", [payment := b"\0\0\0\0\1\x54"])
+    for options in ({}, {"registry": source.schema_registry_url}):
+        with pytest.raises(UsageError, match="nothing was copied") as caught:
+            target.copy("taken", source=source.bootstrap, **options)  # type: ignore[arg-type]
+        assert "--no-schemas" in caught.value.hint
+    target.copy("taken", source=source.bootstrap, schemas=False)
+    assert [each.value for each in target.topic("taken").records()] == [payment]
+
+    reading = ("-b", source.bootstrap, "--registry", source.schema_registry_url, "--from", "start")
+    (export := tmp_path / "a.jsonl").write_text(
+        ok("consume", "taken", *reading, "-e", "-o", "jsonl")
+    )
+    (schema := tmp_path / "row.avsc").write_text(json.dumps(record("Row", cents="int")))
+    writing = ("-c", target.name, "--schema", str(schema), "--file", str(export))
+    ok("produce", "encoded", "-i", "jsonl", *writing)
+    printed = ok("consume", "encoded", "-c", target.name, "--from", "start", "-e")
+    assert json.loads(printed) == {"cents": 42}
+
+
+def test_numbers_and_free_ids_pass_and_a_taken_id_outside_the_sample_stops_the_copy(
+    source: Cluster, target: Cluster
+) -> None:
+    numbers = [(1).to_bytes(4), (1).to_bytes(8), (1 << 24).to_bytes(8), (10**12).to_bytes(8)]
+    harmless = [*numbers, b"\0\0\0\0\x63\x54"] * (RECORDS_MAX // 4)
+    write(source, "numbers", [*harmless, b"\0\0\0\0\1\x54", *harmless])
+    with pytest.raises(CheckFailed) as caught:
+        target.copy("numbers", source=source.bootstrap)
+    assert f"offset {len(harmless)} names the schema id 1" in caught.value.why
+    target.copy("numbers", source=source.bootstrap, schemas=False)
+
+
+def test_a_copy_that_stops_at_a_repeat_resumes_with_a_keep_rule(
+    source: Cluster, target: Cluster, tmp_path: Path
+) -> None:
+    plain = [b'{"email": "ann@private.org"}'] * RECORDS_MAX
+    repeat = b'{"email": "ann@private.org", "shop": "ann@private.org"}'
+    write(source, "orders", [*plain, repeat, *plain])
+    (file := tmp_path / "mask.toml").write_text(rules := '[orders]\nvalue.email = "email"\n')
+    with pytest.raises(CheckFailed) as caught:
+        target.copy("orders", source=source, mask=file)
+    assert 'value.shop = "keep"' in caught.value.hint
+    file.write_text(f'{rules}value.shop = "keep"')
+    result = target.copy("orders", source=source, mask=file).result
+    assert result and result.records == RECORDS_MAX + 1
+
+
+def test_old_records_are_refused_until_the_target_keeps_them(
+    source: Cluster, target: Cluster
+) -> None:
+    write(source, "old", [b"1"], timestamp_ms=1_000_000)
+    with pytest.raises(UsageError) as caught:
+        target.copy("old", source=source)
+    assert caught.value.hint.startswith("-X retention.ms=-1 keeps them")
+    target.copy("old", source=source, config={"retention.ms": -1})
+    assert len(target.topic("old").records()) == 1

@@ -1,0 +1,85 @@
+"""Records that repeat the value of a masked field in a place without a rule."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from kcluster.errors import UsageError
+from kcluster.registry import values
+from kcluster.wire.records.batches import Record
+from tests.support.copy.masking import ANN, Read, masked
+from tests.support.registry.direct import Direct
+from tests.support.registry.served import record
+
+EMAIL = 'value.email = "email"'
+
+
+def order(key: str = "", header: str = "", **fields: object) -> Record:
+    value = json.dumps({"email": ANN} | fields).encode()
+    return Record(value, key.encode(), [("x.user", header.encode())])
+
+
+@pytest.mark.parametrize(
+    ("rules", "original", "place"),
+    [
+        (EMAIL, order(key=ANN), "key"),
+        (EMAIL, order(key=f"user:{ANN}"), "key"),
+        (EMAIL, order(header=ANN), "header.x.user"),
+        (EMAIL, order(to=[{"note": f"write to {ANN}."}]), "value.to.note"),
+        (EMAIL, order(key='{"id": "ann\\u0040private.org"}'), "key.id"),
+        ('value.email = "null"', order(to=ANN), "value.to"),
+        ('value = "keep"\n"value.email" = "email"', order(to=ANN), "value.to"),
+        ('key = "email"', order(key=ANN), "value.email"),
+        ('value.card = "digits"', order(key="4929137465", card=4929137465), "key"),
+    ],
+)
+def test_a_repeat_is_refused_until_it_has_one_of_the_rules_of_the_hint(
+    read: Read, rules: str, original: Record, place: str
+) -> None:
+    masks = read(f"[t]\n{rules}")
+    first = masked(masks, order())
+    with pytest.raises(UsageError) as caught:
+        masked(masks, original)
+    assert caught.value.why.startswith(f"{place} has no rule")
+    assert ANN not in f"{caught.value.what} {caught.value.why} {caught.value.hint}"
+    masks.dry_run_on_record("t", original)
+    assert [warning.is_mistake for warning in masks.check_rules(["t"])] == [True]
+
+    mask, keep = caught.value.hint.removesuffix(" if it may stay readable").split(", or ")
+    result = masked(read(f"[t]\n{rules}\n{mask}"), original)
+    assert repr(result) != repr(masked(read(f"[t]\n{rules}\n{keep}"), original))
+    keeping = read(f"[t]\n{rules}\n{keep}")
+    masked(keeping, original)
+    assert masked(keeping, order()) == first
+    assert keeping.rules_fingerprint("t") == masks.rules_fingerprint("t")
+
+
+@pytest.mark.parametrize(
+    "value", [3, 123456, 10_000_000, "4711", "Hamburg", "NOT_GIVEN", "2026-01-31", "12345.67", ""]
+)
+def test_a_short_or_common_value_is_no_repeat(read: Read, value: object) -> None:
+    masked(read('[t]\nvalue.id = "text"'), order(key=str(value), id=value, quantity=value))
+
+
+def test_a_part_of_a_longer_number_is_no_repeat(read: Read) -> None:
+    masked(read('[t]\nvalue.id = "digits"'), order(id=17670012, at=1767001234567))
+
+
+def test_a_number_is_found_in_the_binary_encoding_of_a_schema(read: Read) -> None:
+    registry = Direct()
+    registry.add("t-value", record("Order", card="long"))
+    schema, _ = registry.parse_with_references(registry.schema_by_id(1))
+    masks = read('[t]\nkey = "digits"', registry)
+    value = values.encode(schema, 1, {"card": 4929137465})
+    masked(masks, Record(value, b"4929137466"))
+    with pytest.raises(UsageError) as caught:
+        masked(masks, Record(value, b"4929137465"))
+    assert caught.value.why.startswith("value.card has no rule")
+
+
+def test_a_keep_rule_that_unmasks_a_field_changes_the_label(read: Read) -> None:
+    rules = '[t]\nvalue = "text"\n'
+    label = read(rules).rules_fingerprint("t")
+    assert read(f'{rules}"value.item" = "keep"').rules_fingerprint("t") != label
