@@ -63,9 +63,7 @@ def committed_by_key(cluster: Cluster, topic: str) -> dict[bytes | None, list[ob
     return by_key
 
 
-def test_a_committed_reader_gets_the_same_records_in_the_order_of_each_key(
-    source: Cluster, target: Cluster
-) -> None:
+def test_a_committed_reader_gets_the_same_records_in_the_order_of_each_key(source: Cluster) -> None:
     entry = register(source, "ledger-value", balance="long")
     with RegistryClient(source.schema_registry_url) as registry:
         schema, _ = registry.parse_with_references(entry)
@@ -85,8 +83,9 @@ def test_a_committed_reader_gets_the_same_records_in_the_order_of_each_key(
             raise KeyError
         with producer.transaction():
             send(range(60, 90))
-    target.copy("ledger", source=source)
-    copied = committed_by_key(target, "ledger")
+    with Cluster(1, OPTIONS, schema_registry=True) as target:
+        target.copy("ledger", source=source)
+        copied = committed_by_key(target, "ledger")
     assert copied == committed_by_key(source, "ledger")
     rows = [row for rows in copied.values() for row in rows]
     assert (len(rows), rows.count(None)) == (60, 12)
