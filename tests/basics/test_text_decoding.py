@@ -52,7 +52,7 @@ STRICT = {
     "TOML": Reader(user_files.read_toml, '[up]\nhost = "Zürich"\n'),
     "scenario": Reader(read_scenario_text, '# Zürich\nduration = "5s"\n'),
     "lesson": Reader(lambda file: read_lesson(file).lesson, LESSON),
-    "records": Reader(lambda file: read_records(file, 1), "Zürich\n\nKöln\n"),
+    "records": Reader(lambda file: read_records(f"lines:{file}", 1), "Zürich\n\nKöln\n"),
     "schema": Reader(schema_files._read_schema_text, '{"type": "int",\n"doc": "Zürich"}\n'),
     "password": Reader(read_password_file, "grün\nnext\n"),
     "properties": Reader(properties.read_properties, "security.protocol=SSL\na=Zü\\\n  rich\n"),

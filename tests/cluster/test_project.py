@@ -126,11 +126,11 @@ def test_a_cluster_gets_everything_once_and_a_reset_and_an_export_keep_it() -> N
 
 
 def test_what_could_delete_data_is_reported_and_the_rest_is_applied(plain: Cluster) -> None:
-    Path("more.jsonl").write_text("a\nb\nc\nd")
+    Path("more.txt").write_text("a\nb\nc\nd")
     changed = """[topics.orders]
         partitions = 1
         replicas = 2
-        records = "more.jsonl"
+        records = "more.txt"
         [topics.orders.config]
         "retention.ms" = 1
         "retention.bytes" = 5

@@ -155,17 +155,19 @@ def test_up_warns_when_a_topic_does_not_have_the_records_of_the_file() -> None:
 @pytest.mark.parametrize(
     ("name", "text", "said"),
     [
-        ("a.csv", "id,item\r\n1,lamp\r\n", "header"),
+        ("a.csv", "id,item\r\n1,lamp\r\n", ""),
         ("a.csv", "1,lamp\n2,chair\n", ""),
         ("a.txt", '{"topic":"t","partition":0,"offset":0,"key":null,"payload":"x"}', "kcat -J"),
         ("a.txt", '{"timestamp": 1767000000, "value": 21.5}', "a.txt: line 1 can be read"),
         ("a.txt", '{"key": 7, "value": 1}\n{"key": {"id": 7}, "value": 1}', ""),
     ],
 )
-def test_a_file_that_is_probably_misread_gets_a_warning(name: str, text: str, said: str) -> None:
+def test_a_file_that_is_probably_misread_is_refused(name: str, text: str, said: str) -> None:
     Path(name).write_text(text)
     done = run("config show", file=f'[topics.a]\nrecords = "{name}"')
-    assert (done.returncode, "warning" in done.stderr, said in done.stderr) == (0, bool(said), True)
+    assert (done.returncode, said in done.stderr) == (2 if said else 0, True)
+    done = run("config show", file=f'[topics.a]\nrecords = "lines:{name}"')
+    assert (done.returncode, "warning" in done.stderr) == (0, False)
 
 
 @pytest.mark.extended

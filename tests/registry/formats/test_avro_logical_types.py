@@ -13,8 +13,8 @@ from kcluster.registry.formats.schema import InvalidValue
 @pytest.mark.parametrize("name", ["timestamp-millis", "local-timestamp-micros"])
 @pytest.mark.parametrize("digits", ["1790010112345", "17900101"])
 def test_a_timestamp_of_digits_needs_no_quotes(name: str, digits: str) -> None:
-    schema = AvroSchema(json.dumps({"type": "long", "logicalType": name}))
+    schema = AvroSchema(json.dumps({"type": "long", "logicalType": name}), {})
     with pytest.raises(InvalidValue, match="without quotes"):
         schema.encode(digits)
-    assert schema.encode(int(digits)) == AvroSchema('"long"').encode(int(digits))
+    assert schema.encode(int(digits)) == AvroSchema('"long"', {}).encode(int(digits))
     assert schema.decode(schema.encode("2026-01-01T12:00:00")).startswith("2026-01-01T12:")

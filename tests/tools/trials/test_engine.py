@@ -261,7 +261,7 @@ def test_a_broker_stays_down_only_if_there_are_others(app: Scripted, broker_coun
 
 
 def test_input_that_is_not_json_gets_only_the_tombstone(app: Scripted) -> None:
-    Path("in.jsonl").write_text("text\n" * COUNT)
+    Path("in.jsonl").write_text('{"key": null, "value": "text"}\n' * COUNT)
     code, report = app.report("--trial", "garbage")
     assert (code, [trial["about"] for trial in report["trials"]]) == (
         0,
