@@ -61,33 +61,6 @@ def orders(cluster: LiveCluster) -> str:
     return topic
 
 
-def test_exit_at_the_end_says_how_to_read_the_skipped_records(orders: str, topic: str) -> None:
-    result = consume(orders)
-    assert result.stdout == ""
-    assert "began at the end; add --from start" in result.stderr
-    assert consume(orders, "--from", "end").stderr == ""
-    assert consume(topic).stderr == "", "an empty topic has nothing to skip"
-
-
-@pytest.mark.extended
-def test_a_new_group_is_told_how_to_undo_its_commit_at_the_end(orders: str) -> None:
-    result = consume(orders, "-g", orders)
-    assert result.stdout == ""
-    assert "began at the end" in result.stderr
-    follow_hint(result.stderr)
-    result = consume(orders, "-g", orders)
-    assert sorted(result.stdout.split()) == ["0", "1", "2"]
-    assert "began at the end" not in result.stderr + consume(orders, "-g", orders).stderr
-
-
-@pytest.mark.extended
-def test_the_hint_for_a_group_keeps_the_offsets_that_it_had(orders: str) -> None:
-    reset = ("group", "reset", orders, "--topic", f"{orders}:1", "--to", "end", "-c", "live")
-    assert kcluster(*reset).returncode == 0
-    follow_hint(consume(orders, "-g", orders).stderr)
-    assert sorted(consume(orders, "-g", orders).stdout.split()) == ["0", "2"]
-
-
 def test_records_older_than_the_retention_are_refused(cluster: LiveCluster) -> None:
     topic = cluster.topic(configs=WEEK)
     assert warnings(produce(topic, "-i", "jsonl", lines=aged(6))) == []

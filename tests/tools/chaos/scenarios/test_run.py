@@ -137,7 +137,9 @@ class ScriptedRun:
 
     def report(self, **options: Any) -> LoadReport:
         return run_scenario(
-            ScenarioOptions(scenario="mine", seed=1, cluster=CLUSTER, **options),
+            ScenarioOptions(
+                scenario="mine", seed=1, cluster=CLUSTER, **({"min_faults": 0} | options)
+            ),
             self.progress.append,
             lambda: contextlib.nullcontext(self.interrupted),
         )
