@@ -53,6 +53,22 @@ def could_delete_more_records(name: str, old: str, new: str) -> bool:
     return False
 
 
+def topic_could_delete_more(before: Mapping[str, str], after: Mapping[str, str]) -> bool:
+    """Whether a topic with the configs `after` can delete records that the configs `before` keep.
+
+    A config that only one side has counts as deleting, because its default is not known. So does a
+    value that is not understood, because another release of Kafka may accept it."""
+    for name in (*TOPIC_LIMITS, POLICY):
+        if before.get(name) == after.get(name):
+            continue
+        try:
+            if could_delete_more_records(name, before[name], after[name]):
+                return True
+        except (KeyError, ValueError):
+            return True
+    return False
+
+
 def deleting_changes(before: Mapping[str, str], after: Mapping[str, str]) -> list[DeletingChange]:
     """Compare the broker configs of two starts, and return the changes that could delete records. A
     config that a start lacks counts with its default."""

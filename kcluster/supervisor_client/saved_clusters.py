@@ -36,13 +36,11 @@ class SavedCluster(msgspec.Struct, frozen=True, omit_defaults=True):
     registry_password_file: str = ""
     is_read_only: bool = False
     """Whether nothing can be changed through this name."""
-    confirms_deletion: bool = False
-    """Whether a command asks on a terminal before it deletes. False in files of older releases."""
 
     def options(self) -> dict[str, Any]:
         """The options that are set, without the address."""
         values: dict[str, Any] = msgspec.to_builtins(self)
-        others = ("bootstrap", "is_read_only", "confirms_deletion")
+        others = ("bootstrap", "is_read_only")
         return {name: value for name, value in values.items() if name not in others}
 
     def to_json(self) -> bytes:

@@ -15,6 +15,7 @@ import pytest
 from kcluster.basics import command_hints
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.client.transport.connect import ConnectionTarget
+from kcluster.config.deletion import topic_could_delete_more
 from kcluster.observe.snapshot import (
     BrokerStatus,
     ClusterSnapshot,
@@ -30,7 +31,6 @@ from kcluster.tui.admin_actions import command_line
 from kcluster.tui.app import LEAVE_RUNNING, Top
 from kcluster.tui.overview.event_panel import event_line
 from kcluster.tui.pages.topics import Topics
-from kcluster.tui.topics import actions
 from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain_text, width_of
 from tests.support.tui.examples import NOON_MS, event
@@ -247,8 +247,8 @@ def test_clients_also_try_brokers_that_answer_and_learn_all_addresses(
 
 
 def test_a_new_retention_needs_a_confirmation_when_the_old_one_is_not_known() -> None:
-    assert actions._may_delete_more_records({}, {"retention.ms": "1"})
-    assert not actions._may_delete_more_records({}, {"max.message.bytes": "1"})
+    assert topic_could_delete_more({}, {"retention.ms": "1"})
+    assert not topic_could_delete_more({}, {"max.message.bytes": "1"})
 
 
 def test_the_result_of_an_action_names_the_cluster(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -293,8 +293,36 @@ def _topic_configs(admin: Admin, name: str, hint_options: str) -> list[Config]:
         return admin.configs(name)
 
 
+def _settings_question(
+    name: str, cluster: str, bootstrap: str | None, pairs: Configs, removed: DeletedConfigs
+) -> str:
+    """Return the question for a change of settings that can delete records, or else ""."""
+    from kcluster.config.deletion import topic_could_delete_more
+
+    changes = parse_settings(pairs)
+    if not topic_could_delete_more({}, changes | dict.fromkeys(removed or [], "")):
+        return ""
+    with open_admin(cluster, bootstrap) as admin:
+        try:
+            configs = admin.configs(name)
+        except ApiError as error:
+            if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                return ""
+            configs = []  # A user may be allowed to change settings, but not to read them.
+    before = {config.name: config.value or "" for config in configs}
+    after = {key: value for key, value in (before | changes).items() if key not in (removed or [])}
+    if configs and not topic_could_delete_more(before, after):
+        return ""
+    return f"change the settings of topic {name} so that records can be deleted"
+
+
 @app.command()
-@traits(changes_only_with=("pairs", "removed"))
+@traits(
+    changes_only_with=("pairs", "removed"),
+    question=lambda name, cluster, bootstrap, pairs, removed, **_: _settings_question(
+        name, cluster, bootstrap, pairs, removed
+    ),
+)
 def config(
     name: Name,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -319,7 +347,12 @@ def config(
 
 
 @app.command()
-@traits(needs_one_of=("partitions", "config", "delete_config"))
+@traits(
+    needs_one_of=("partitions", "config", "delete_config"),
+    question=lambda name, cluster, bootstrap, config, delete_config, **_: _settings_question(
+        name, cluster, bootstrap, config, delete_config
+    ),
+)
 def alter(
     name: Name,
     cluster: ClusterName = DEFAULT_CLUSTER,

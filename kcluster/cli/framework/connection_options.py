@@ -54,6 +54,14 @@ def has_address_in_file(context: Any) -> bool:
     return has_file and bool(bootstrap_from_file(_given["client_config"]))
 
 
+def address_from_client_config() -> str:
+    """Return the `bootstrap.servers` of --client-config, or "". A cluster that -c names goes before
+    the address in the file. May raise UsageError."""
+    if "client_config" not in _given or command_hints.current_cluster_option()[:1] == ("-c",):
+        return ""
+    return bootstrap_from_file(_given["client_config"])
+
+
 def resolve_bootstrap(context: typer.Context, bootstrap: str | None) -> str | None:
     """Return the value of --bootstrap, or else the address that is saved under the name of -c.
 
@@ -117,7 +125,14 @@ def broker_target(cluster: str, bootstrap: str | None) -> ConnectionTarget:
     the options conflict, or a file cannot be read.
     """
     to = _build_target(cluster, bootstrap, _security_values(cluster))
-    return _apply_read_only(to, cluster) if command_hints.is_saved_cluster() else to
+    if command_hints.is_saved_cluster():
+        return _apply_read_only(to, cluster)
+    if is_local_target(bootstrap) or not isinstance(to.where, str):
+        return to
+    from kcluster.cli.framework.read_only_addresses import read_only_name_at
+
+    name = read_only_name_at(to.where)
+    return to if name is None else _apply_read_only(to, name)
 
 
 def _apply_read_only(target: ConnectionTarget, name: str) -> ConnectionTarget:
@@ -233,17 +248,18 @@ def resolve_copy_endpoint(
 
     `name` is a local name, a saved name or addresses; None for the addresses in the properties
     `file`. `url` is the URL of a registry, and `option` is the option that gives `name`. Raises
-    UsageError for a read-only name as the target.
+    UsageError for a read-only target.
     """
+    from kcluster.cli.framework.read_only_addresses import require_writable_address
     from kcluster.client.security import properties
     from kcluster.client.transport.connect import ConnectionTarget
     from kcluster.registry.client import local_registry_client
-    from kcluster.supervisor_client.saved_clusters import read_saved_cluster, require_writable
+    from kcluster.supervisor_client import saved_clusters
 
     is_address = name is None or ":" in name
-    saved = None if is_address else read_saved_cluster(str(name))
+    saved = None if is_address else saved_clusters.read_saved_cluster(str(name))
     if saved and option != "--from":
-        require_writable(str(name), f"a copy to {name}")
+        saved_clusters.require_writable(str(name), f"a copy to {name}")
     address = name if is_address else None
     if saved:
         address = saved.bootstrap
@@ -255,6 +271,8 @@ def resolve_copy_endpoint(
         if not address:
             why = "the command does not know which Kafka cluster to connect to"
             raise InvalidInput(f"{file} has no bootstrap.servers", why, f"{option} HOST:PORT")
+    if is_address and option != "--from":
+        require_writable_address(str(address), "the copy")
     if file:
         to = ConnectionTarget(
             address, None if address else name, properties.parse_security(settings, file)
@@ -318,7 +336,7 @@ def _save_cluster(
         values[key] = str(path)
     file = find.saved_cluster_file(name)
     make_directory(file.parent)
-    values |= {"is_read_only": save_request.is_read_only, "confirms_deletion": True}
+    values["is_read_only"] = save_request.is_read_only
     replace_file(file, saved_clusters.SavedCluster(str(target.where), **values).to_json())
     limit = "; nothing can be changed through this name" if save_request.is_read_only else ""
     output.success(f"-c {name} means the Kafka cluster at {target.where} from now on{limit}")

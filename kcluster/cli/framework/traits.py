@@ -39,7 +39,8 @@ class CommandTraits(NamedTuple):
     `cluster_guard` has to protect the default cluster from it."""
     question: Callable[..., str] | None = None
     """Makes the question that the user has to confirm for a cluster with a saved name. It gets the
-    command's parameters as keyword arguments. A command with a question has the option --yes."""
+    command's parameters as keyword arguments, and returns "" if they delete nothing. A command with
+    a question has the option --yes."""
     needs_one_of: tuple[str, ...] = ()
     """If not empty, a command line is only suggested if it sets one of these parameters."""
     example: str = ""

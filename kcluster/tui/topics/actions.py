@@ -21,6 +21,7 @@ from kcluster.client.admin import Admin
 from kcluster.client.position_parser import parse_position
 from kcluster.client.producer import Producer
 from kcluster.client_core.offset_spec import OffsetSpecType
+from kcluster.config.deletion import topic_could_delete_more
 from kcluster.config.topics import TOPIC_SETTINGS, check_topic_config
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import ApiError, UsageError
@@ -30,7 +31,7 @@ from kcluster.supervisor_client.find import connect
 from kcluster.tui.actions import TIMEOUT_MS, ClusterAction
 from kcluster.tui.admin_actions import admin_action, command_line, do_if_confirmed
 from kcluster.tui.page import PageHost
-from kcluster.tui.topics.figures import RETENTION, TopicFigures, leader_or_longest_replica
+from kcluster.tui.topics.figures import TopicFigures, leader_or_longest_replica
 from kcluster.tui.widgets.dialog import Form, FormField
 from kcluster.tui.widgets.lines import clean
 from kcluster.wire.records.batches import Header
@@ -144,7 +145,7 @@ def ask_to_change(host: PageHost, topic: TopicFigures, defaults: Mapping[str, st
         )
         before = {**defaults, **topic.settings}
         after = {**defaults, **new}
-        if topic.records != 0 and _may_delete_more_records(before, after):
+        if topic.records != 0 and topic_could_delete_more(before, after):
             fact = "old records may be deleted with these settings"
             do_if_confirmed(host, action, f"change {topic.name}?", [fact], "yes, change it")
         else:
@@ -165,20 +166,6 @@ def ask_to_change(host: PageHost, topic: TopicFigures, defaults: Mapping[str, st
             submit_topic_changes,
         )
     )
-
-
-def _may_delete_more_records(before: Mapping[str, str], after: Mapping[str, str]) -> bool:
-    """Return whether the topic settings `after` may delete records that the settings `before` would
-    keep. This is assumed when the retention changes and the brokers' defaults are not known."""
-    if any(name not in before or name not in after for name in RETENTION):
-        return any(before.get(name) != after.get(name) for name in RETENTION)
-    for name in ("retention.ms", "retention.bytes"):
-        old = int(before[name])
-        new = int(after[name])
-        if new >= 0 and (old < 0 or new < old):
-            return True
-    policies = after["cleanup.policy"].split(",")
-    return any(policy and policy not in before["cleanup.policy"] for policy in policies)
 
 
 def ask_to_delete(host: PageHost, topic: TopicFigures, *, is_compacted: bool = False) -> None:

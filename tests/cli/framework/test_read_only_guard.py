@@ -125,7 +125,8 @@ def test_traits_name_only_parameters_of_their_command() -> None:
         assert named_params | {traits.only_reads_with, traits.all_clusters_flag} <= {"", *values}, (
             name
         )
-        assert traits.question is None or traits.question(**values | {"permanent": True})
+        if traits.question is not None:
+            assert bool(traits.question(**values | {"permanent": True})) == traits.deletes
 
 
 def test_every_command_is_refused_unless_it_is_known_to_only_read(run: Run) -> None:
@@ -190,6 +191,7 @@ def test_a_change_names_the_saved_cluster_on_standard_error(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     monkeypatch.setenv("KCLUSTER_CLUSTER", "old")
+    monkeypatch.setattr(read_only_guard, "_confirm_deletion", lambda *_: None)
     for line in [*CHANGES, "bench produce --acks 7", "bench compare old old --only none"]:
         monkeypatch.setattr("kcluster.cli.framework.output._is_quiet", False)
         main.run(line.split())
@@ -203,15 +205,50 @@ def test_a_change_names_the_saved_cluster_on_standard_error(
 def test_a_deletion_asks_on_a_terminal(
     line: str, run: Run, reached_targets: list[ConnectionTarget], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    run(f"{line} -c test")
-    assert len(reached_targets) == 1, "without a terminal, it goes on"
-    answer(monkeypatch, "\ny\n")
+    answer(monkeypatch, "\ny\ny\n")
     code, stderr = run(f"{line} -c test -q")
-    assert (code, len(reached_targets)) == (1, 1)
+    assert (code, reached_targets) == (1, [])
     assert stderr.startswith("in cluster test at ") and "nothing was changed" in stderr
     assert "[y/N]" in run(f"{line} -c test")[1]
-    assert "[y/N]" not in run(f"{line} -c test --yes")[1] + run(f"{line} -c old")[1]
-    assert len(reached_targets) == 4
+    assert "[y/N]" in run(f"{line} -c old")[1]
+    assert "[y/N]" not in run(f"{line} -c test --yes")[1]
+    assert len(reached_targets) == 3
+
+
+def test_a_deletion_without_a_terminal_needs_yes(
+    run: Run, reached_targets: list[ConnectionTarget]
+) -> None:
+    for line in DELETIONS:
+        code, stderr = run(f"{line} -c test")
+        assert (code, "needs --yes" in stderr, reached_targets) == (2, True, []), line
+    run("topic delete orders -c test --yes")
+    assert len(reached_targets) == 1
+
+
+def test_the_address_of_a_read_only_name_is_read_only(
+    run: Run, reached_targets: list[ConnectionTarget], broker: SecureBroker
+) -> None:
+    address = broker.address
+    port = address.rpartition(":")[2]
+    Path("admin").write_text(f"bootstrap.servers={address}")
+    lines = [
+        *(f"{line} -b {address}" for line in CHANGES),
+        f"topic create a -b 127.0.0.1:1,PLAINTEXT://LOCALHOST:{port}",
+        "topic create a --client-config admin", f"bench produce -b {address}",
+        f"bench compare test {address}", f"copy --from test --to {address}",
+        "copy --from test --to-config admin",
+    ]  # fmt: skip
+    for line in lines:
+        code, stderr = run(line)
+        assert (code, "the read-only name prod" in stderr) == (2, True), line
+    assert reached_targets == []
+    for line in [
+        f"topic ls -b {address}",
+        "topic create a -b 127.0.0.1:1",
+        "topic create a -c test",
+    ]:
+        run(line)
+    assert [target.is_read_only for target in reached_targets] == [True, False, False]
 
 
 def test_only_the_command_line_can_answer(
@@ -233,4 +270,7 @@ def test_every_command_that_deletes_in_any_kafka_can_ask() -> None:
         for name, param_names in names.items()
         if "bootstrap" in param_names and "confirm" not in param_names
     }
-    assert asking == {name for name, traits in TRAITS.items() if traits.question}
+    assert asking == {name for name, traits in TRAITS.items() if traits.question} - {
+        "topic config",
+        "topic alter",
+    }

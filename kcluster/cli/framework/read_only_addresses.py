@@ -1,0 +1,38 @@
+"""Finds the read-only name that has an address, so that `--bootstrap` does not get around it."""
+
+from __future__ import annotations
+
+from kcluster.basics.addresses import LOOPBACK_HOSTS
+from kcluster.client.transport.connect import parse_bootstrap
+from kcluster.errors import InvalidInput
+from kcluster.supervisor_client.saved_clusters import read_saved_cluster, saved_names
+
+
+def read_only_name_at(bootstrap: str) -> str | None:
+    """Return a read-only name that shares an address with `bootstrap`, or None.
+
+    Host names are compared as they are written, and are not resolved."""
+    for name in saved_names():
+        saved = read_saved_cluster(name)
+        if saved and saved.is_read_only and _addresses(saved.bootstrap) & _addresses(bootstrap):
+            return name
+    return None
+
+
+def require_writable_address(bootstrap: str, what: str) -> None:
+    """Raise UsageError if one of these addresses was saved as read-only.
+
+    `what` names the command that is refused."""
+    if (name := read_only_name_at(bootstrap)) is not None:
+        why = (
+            f"it is the address of the read-only name {name}; to change that cluster, save it under"
+            " a second name with --save, and use that name"
+        )
+        raise InvalidInput(f"{what} is refused: {bootstrap} is read-only", why, "kcluster ls")
+
+
+def _addresses(bootstrap: str) -> set[tuple[str, int]]:
+    return {
+        ("localhost" if host.lower() in LOOPBACK_HOSTS else host.lower().rstrip("."), port)
+        for host, port in parse_bootstrap(bootstrap)
+    }
