@@ -29,7 +29,8 @@ DIAGNOSIS = [
     "writes and reads (?:are|may be) refused: {unwritable}(?:, because there is no leader.*)?",
     "writes and reads get no response: {unwritable}(?:, whose leader is cut off from {fault})?",
     "{all_writable} partition has a leader and enough in-sync replicas for writes with acks=all",
-    r"(?:warning: )?acknowledged records may be lost in {lossy} \(shown until the cluster stops\)",
+    r"(?:warning: )?[\d,]+ acknowledged records? (?:are|is) lost in {lossy}"
+    r" \(shown until the cluster stops\)",
 ]
 REASONS = [
     "{records_without_commit} records in {partitions_without_commit} partitions? without a commit",
