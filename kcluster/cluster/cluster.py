@@ -945,7 +945,10 @@ class Cluster:
         No other thread may use this object meanwhile.
 
         Stop the consumers of groups that are newer than the snapshot first, because they can skip
-        records. The logger `kcluster.cluster` warns of each such group."""
+        records. The logger `kcluster.cluster` warns of each such group.
+
+        If records of a topic have passed their retention time since the save, the topic gets
+        `retention.ms=-1`, so that the brokers keep them. The logger says so."""
         permit = permit_deletion(self.directory, "snapshot restore", self._caller)
         self._connection.close_cached_clients()
         try:

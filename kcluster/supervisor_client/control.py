@@ -179,10 +179,12 @@ class ControlClient(ZmqClient):
         assert isinstance(response, c.Done)
         return response
 
-    def restore_snapshot(self, permit: DeletionPermit, command: c.RestoreSnapshot) -> None:
+    def restore_snapshot(self, permit: DeletionPermit, command: c.RestoreSnapshot) -> c.Done:
         """Have the supervisor replace the cluster's data by a snapshot. This works as `run_command`
         does, but the caller has to show a permit."""
-        self._request(command, command.timeout_ms + SLACK_MS)
+        response = self._request(command, command.timeout_ms + SLACK_MS)
+        assert isinstance(response, c.Done)
+        return response
 
     def advance_clock(self, command: c.AdvanceClock) -> c.ClockAdvanced:
         """Have the supervisor move the cluster's clock forward.

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import shlex
 import subprocess
 import threading
+import time
 from collections.abc import Iterator
 from typing import Any, Self
 
@@ -15,6 +17,7 @@ import pytest
 from kcluster import Cluster
 from kcluster.errors import ProducerFenced, UsageError
 from tests.support import commands
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.live
 
@@ -321,3 +324,30 @@ def test_a_cluster_without_a_responding_broker_is_restored(cluster: Cluster, fau
     assert kcluster(cluster, fault, "--all").returncode == 0
     assert warnings_of(kcluster(cluster, "snapshot", "restore", snapshot)) == []
     assert [record.value for record in cluster.topic("orders").records()] == [b"before"]
+
+
+@pytest.mark.extended
+def test_records_that_expire_in_a_snapshot_are_kept(cluster: Cluster) -> None:
+    hour_ms = 3_600_000
+    expiry_ms = int(time.time() * 1000) + 6_000
+    written = {"expires": expiry_ms - hour_ms, "had-expired": 1_000, "young": expiry_ms - 6_000}
+    with cluster.producer() as producer:
+        for name, timestamp in written.items():
+            cluster.topic(name, config={"retention.ms": hour_ms})
+            producer.send(name, "tea", timestamp_ms=timestamp)
+    snapshot = cluster.snapshot()
+    assert time.time() * 1000 < expiry_ms, "the snapshot was saved too late"
+    wait_until(lambda: time.time() * 1000 > expiry_ms, "the record has expired")
+
+    restored = kcluster(cluster, "snapshot", "restore", snapshot)
+    assert "retention.ms is now -1 for expires, because" in restored.stderr
+    assert kcluster(cluster, "topic", "cleanup").returncode == 0
+    for name, records, retention in [
+        ("expires", "tea\n", "-1"),
+        ("had-expired", "", str(hour_ms)),
+        ("young", "tea\n", str(hour_ms)),
+    ]:
+        assert kcluster(cluster, "consume", name, "--exit").stdout == records
+        listed = json.loads(kcluster(cluster, "topic", "config", name, "-o", "json").stdout)
+        values = {config["name"]: config["value"] for config in listed["configs"]}
+        assert values["retention.ms"] == retention

@@ -91,6 +91,9 @@ def restore(
     only what kcluster up sets stays as it is, so its retention applies to the restored records.
     Brokers that did not run when it was saved stay down.
 
+    If records of a topic have passed their retention time since the save, the topic gets
+    retention.ms=-1, so that the brokers keep them.
+
     \b
     kcluster snapshot restore before-the-test
     """

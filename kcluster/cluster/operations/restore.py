@@ -40,11 +40,13 @@ READING_PROTOCOLS: Final = ("consumer", SHARE, STREAMS)
 def restore_snapshot(
     permit: DeletionPermit, control: ControlClient, command: c.RestoreSnapshot
 ) -> list[str]:
-    """Restore a snapshot, and return a warning for each running group that the snapshot lacks."""
+    """Restore a snapshot, and return the warnings: one for the topics whose retention was turned
+    off, and one for each running group that the snapshot lacks."""
     running_groups = _running_groups(control)
-    control.restore_snapshot(permit, command)
+    done = control.restore_snapshot(permit, command)
+    warnings = [done.warning] if done.warning else []
     if not running_groups:
-        return []
+        return warnings
     snapshot_dir = permit.directory / SNAPSHOTS / command.name
     replica_dirs = own_entries(snapshot_dir, Entry.BROKER, Entry.PARTITION)
     saved_topics = {partition_of(directory).topic for directory in replica_dirs}
@@ -52,7 +54,7 @@ def restore_snapshot(
     for directory in replica_dirs:
         if partition_of(directory).topic == OFFSETS_TOPIC:
             saved_groups |= _stored_groups(directory)
-    return [
+    return warnings + [
         _newer_group_warning(group, saved_topics)
         for group in running_groups
         if group.group not in saved_groups

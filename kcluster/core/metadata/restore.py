@@ -21,20 +21,26 @@ clients treat older epochs.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import msgspec
 
 from kcluster.core.metadata import segments, snapshot
+from kcluster.core.metadata.image import TOPIC_RESOURCE
 from kcluster.core.metadata.metadata_log import DIRECTORY, MetadataLog
 from kcluster.core.metadata.records import PRODUCER_ID_BLOCK
 from kcluster.core.turn import Files, Turn
 from kcluster.errors import CorruptLogError
 
 
-def build_restored_log(saved: Files, present: Files, applied_offset: int = 0) -> dict[str, bytes]:
+def build_restored_log(
+    saved: Files, present: Files, applied_offset: int = 0, kept_topics: Sequence[str] = ()
+) -> dict[str, bytes]:
     """Return the files of the restored metadata log, by path.
 
     The restored log has the metadata of the log in `saved`, and continues after the log in
-    `present` and after `applied_offset`. Raises CorruptLogError when the saved log is damaged."""
+    `present` and after `applied_offset`. The `kept_topics` get no retention by time. Raises
+    CorruptLogError when the saved log is damaged."""
     image = MetadataLog(saved, 0).load(Turn())
     offset = max(image.next_offset, _offset_beyond_log(present), applied_offset)
     image.next_offset = offset + 1
@@ -43,6 +49,8 @@ def build_restored_log(saved: Files, present: Files, applied_offset: int = 0) ->
     for topic in image.topics.values():
         for index, state in topic.partitions.items():
             topic.partitions[index] = msgspec.structs.replace(state, leader_epoch=offset)
+    for name in kept_topics:
+        image.configs.setdefault((TOPIC_RESOURCE, name), {})["retention.ms"] = "-1"
     # The cluster may be a new one, whose incarnations begin again.
     image.responses.clear()
     for broker in image.brokers.values():

@@ -315,17 +315,16 @@ def _renew_boot_id(path: Path, saved_boot_id: str, boot_id: str) -> None:
             replace_file(path, (boot_id + text[len(saved_boot_id) :]).encode(), durable=False)
 
 
-def commit_restore(cluster_dir: Path) -> None:
-    """Carry out the prepared restore.
+def commit_restore(cluster_dir: Path, kept_topics: Sequence[str] = ()) -> None:
+    """Carry out the prepared restore, and turn off the retention by time of `kept_topics`.
 
     No server process may run. Raises OSError or CorruptLogError when that is not possible; the
     cluster then keeps its present data."""
     next_dir = cluster_dir / SNAPSHOTS / _NEXT
     saved = next_dir / COORDINATOR_NAME  # The snapshot itself may have been deleted meanwhile.
     with _deleted_on_error(next_dir):
-        files = build_restored_log(
-            ReadOnlyFiles(saved), ReadOnlyFiles(cluster_dir / COORDINATOR_NAME)
-        )
+        present = ReadOnlyFiles(cluster_dir / COORDINATOR_NAME)
+        files = build_restored_log(ReadOnlyFiles(saved), present, kept_topics=kept_topics)
         _delete_directory(next_dir / COORDINATOR_NAME / METADATA)
         make_directory(next_dir / COORDINATOR_NAME / METADATA)
         for name, content in files.items():

@@ -24,6 +24,7 @@ from kcluster.basics.wording import format_duration
 from kcluster.errors import CorruptLogError, NotRunning, TimedOut, UsageError
 from kcluster.observe.event_traces import FaultEnded, Restored
 from kcluster.processes.datadir import snapshot_files as files
+from kcluster.processes.datadir.snapshot_retention import topics_expired_between
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.supervisor_client.process_commands import process_names
 from kcluster.wire.bus import control as c
@@ -61,12 +62,13 @@ class SnapshotCommands:
 
         Raises UsageError when the command is refused, and StartFailed when a process does not start
         after a restore."""
+        warning = ""
         async with self._lock:
             if isinstance(command, c.SaveSnapshot):
                 await self._save(command.name, monotonic_ms() + command.timeout_ms)
             else:
-                await self._restore(command.name, command.timeout_ms)
-        return c.Done(sorted(self._supervisor.processes))
+                warning = await self._restore(command.name, command.timeout_ms)
+        return c.Done(sorted(self._supervisor.processes), warning=warning)
 
     # --- save -----------------------------------------------------------------------------
 
@@ -170,7 +172,8 @@ class SnapshotCommands:
 
     # --- restore --------------------------------------------------------------------------
 
-    async def _restore(self, name: str, timeout_ms: int) -> None:
+    async def _restore(self, name: str, timeout_ms: int) -> str:
+        """Restore a snapshot. Return a warning if a topic's retention was turned off, else ""."""
         supervisor = self._supervisor
         directory = supervisor.workdir.directory
         snapshot = files.find_snapshot(directory, name)
@@ -183,7 +186,9 @@ class SnapshotCommands:
             )
         not_restored = f"snapshot {name} was not restored"
         try:
-            await self._write_out(files.prepare_restore(directory, snapshot, platform.boot_id()))
+            copied = files.prepare_restore(directory, snapshot, platform.boot_id())
+            await self._write_out(copied)
+            expired = topics_expired_between(copied, cluster.settings, snapshot.saved_ms, wall_ms())
         except (OSError, CorruptLogError) as error:
             raise _snapshot_error(not_restored, error) from error
         self._require_not_stopping()
@@ -194,7 +199,7 @@ class SnapshotCommands:
             text = f"restores the cluster from snapshot {name}"
             supervisor.record_event(Restored(), text, supervisor.processes[COORDINATOR])
             await self._kill_all_processes()
-            files.commit_restore(directory)
+            files.commit_restore(directory, kept_topics=expired)
             supervisor.recorder.forget_losses()
             ended = snapshot.ended
             self._restore_brokers(snapshot)
@@ -207,6 +212,7 @@ class SnapshotCommands:
                 finally:
                     supervisor.phase = "up"
         supervisor.start_task(asyncio.to_thread(files.empty_trash, directory))
+        return _retention_warning(expired) if expired else ""
 
     async def _kill_all_processes(self) -> None:
         supervisor = self._supervisor
@@ -235,6 +241,13 @@ class SnapshotCommands:
             supervisor.processes[id] = ServerProcess(id=id)
         for id in supervisor.processes.keys() - wanted_ids - {COORDINATOR}:
             supervisor.remove_broker(id)
+
+
+def _retention_warning(topics: list[str]) -> str:
+    return (
+        f"retention.ms is now -1 for {', '.join(topics)}, because records have passed the retention"
+        " time since the snapshot was saved, and the brokers would have deleted them"
+    )
 
 
 def _snapshot_error(what: str, error: Exception) -> UsageError:

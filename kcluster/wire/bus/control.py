@@ -452,7 +452,8 @@ class Done(msgspec.Struct, frozen=True, tag=True):
     """After `DescribeFault`, whether the fault is still active."""
     warning: str = ""
     """After `SetFault`, why the fault has no effect for now. After a command that stops processes,
-    which of them have not shut down cleanly."""
+    which of them have not shut down cleanly. After `RestoreSnapshot`, the topics whose retention it
+    has turned off."""
     killed: list[int] = []
     """The processes that were killed because they had not shut down within the timeout."""
 
