@@ -81,7 +81,9 @@ class OffsetSample(NamedTuple):
         return max(self.reached_offset(tp), self.starts.get(tp, 0))
 
     def lag_of(self, tp: TopicPartition) -> int | None:
-        if tp not in self.committed or tp not in self.ends:
+        """Return the lag, or None if it is not known. That is also so for a committed offset beyond
+        the end, because the consumer may then read the whole log again."""
+        if tp not in self.committed or tp not in self.ends or self.committed[tp] > self.ends[tp]:
             return None
         return max(0, self.ends[tp] - self.next_readable_offset(tp))
 
