@@ -7,6 +7,7 @@ import socket
 import socketserver
 import threading
 from collections.abc import Iterator
+from http import HTTPStatus
 from typing import Any, Final
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
 
@@ -27,6 +28,7 @@ from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.observe.watch import watch
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect
+from kcluster.world.host_header import may_be_dns_rebinding
 from kcluster.world.threaded_server import ThreadedServer
 
 SNAPSHOT_MS: Final = 1_000
@@ -70,7 +72,7 @@ class _MetricsServer(ThreadedServer, WSGIServer):
         family, _, _, _, address = infos[0]
         self.address_family = family
         self.server_name = host
-        super().__init__((str(address[0]), port), _QuietHandler)
+        super().__init__((str(address[0]), port), _MetricsHandler)
         self.set_app(make_wsgi_app(registry))
 
     def server_bind(self) -> None:
@@ -79,7 +81,20 @@ class _MetricsServer(ThreadedServer, WSGIServer):
         self.setup_environ()
 
 
-class _QuietHandler(WSGIRequestHandler):
+class _MetricsHandler(WSGIRequestHandler):
+    server: _MetricsServer
+
+    def parse_request(self) -> bool:
+        """Read the request, and refuse it if a web page of another site may have sent it."""
+        if not super().parse_request():
+            return False
+        names = [self.server.server_name.lower()]
+        if may_be_dns_rebinding(self.headers, self.connection.getsockname()[0], names):
+            why = "A browser cannot read the metrics under this host name. Use localhost"
+            self.send_error(HTTPStatus.FORBIDDEN, explain=why)
+            return False
+        return True
+
     def log_message(self, format: str, *args: Any) -> None:
         """Requests are not logged."""
 

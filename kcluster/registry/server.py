@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import http.server
 import io
-import ipaddress
 import logging
 import re
 import selectors
@@ -27,7 +26,7 @@ from kcluster.registry.formats.schema import TEXT_BYTES_MAX
 from kcluster.registry.request import RestRequest
 from kcluster.registry.routes import SchemasTopicAccess, find_route
 from kcluster.registry.store import SchemaStore
-from kcluster.world.host_header import is_own_host
+from kcluster.world.host_header import may_be_dns_rebinding
 from kcluster.world.http_body import MalformedBodyError, read_body_parts
 from kcluster.world.tcp.accept import accept_connection
 
@@ -226,7 +225,7 @@ class _RequestHandler(http.server.BaseHTTPRequestHandler):
     def _authorize_and_dispatch(self, body: bytes) -> bytes:
         if self._lacks_tls:
             raise RegistryError(HTTPStatus.BAD_REQUEST, "This registry uses TLS: use https://.")
-        if self._may_be_dns_rebinding():
+        if may_be_dns_rebinding(self.headers, self._socket.getsockname()[0], self._server.names):
             raise RegistryError(
                 RegistryErrorCode.NOT_PERMITTED,
                 "A browser cannot use the registry under this host name. Use localhost, or start"
@@ -255,23 +254,6 @@ class _RequestHandler(http.server.BaseHTTPRequestHandler):
         # The store may run a handler several times, so the handler does not log.
         log_ignored_settings(request.settings)
         return response if isinstance(response, bytes) else msgspec.json.encode(response)
-
-    def _may_be_dns_rebinding(self) -> bool:
-        """Whether a browser has sent this request to a loopback address under a foreign name."""
-        headers = self.headers
-        host = self.headers.get("Host")
-        if host is None or is_own_host(host, self._server.names):
-            return False
-        agent = headers.get("User-Agent", "")
-        # A GET over plain HTTP has neither Origin nor Sec-Fetch-Site, and a page can replace
-        # User-Agent. `fetch` of Node.js also sends Accept-Language, but with Sec-Fetch-Mode.
-        is_browser = (
-            "Origin" in headers
-            or "Sec-Fetch-Site" in headers
-            or (agent.startswith("Mozilla/") and "PowerShell" not in agent)
-            or ("Accept-Language" in headers and "Sec-Fetch-Mode" not in headers)
-        )
-        return is_browser and ipaddress.ip_address(self._socket.getsockname()[0]).is_loopback
 
     def _read_body(self, exit_stack: contextlib.ExitStack) -> bytes:
         """Read the body of the request.

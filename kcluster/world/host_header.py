@@ -9,7 +9,10 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Collection
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from email.message import Message
 
 _HOST: Final = re.compile(r"(?:\[(?P<ipv6>[0-9a-f:.]+)\]|(?P<name>[a-z0-9._-]+))(:[0-9]+)?")
 
@@ -27,3 +30,22 @@ def is_own_host(header: str, names: Collection[str]) -> bool:
     except ValueError:
         return name == "localhost" or name in names
     return True
+
+
+def may_be_dns_rebinding(headers: Message, local_address: str, names: Collection[str]) -> bool:
+    """Whether a browser has sent this request to a loopback address under a foreign name.
+
+    Other programs may use any name, such as `host.docker.internal`."""
+    host = headers.get("Host")
+    if host is None or is_own_host(host, names):
+        return False
+    agent = headers.get("User-Agent", "")
+    # A GET over plain HTTP has neither Origin nor Sec-Fetch-Site, and a page can replace
+    # User-Agent. `fetch` of Node.js also sends Accept-Language, but with Sec-Fetch-Mode.
+    is_browser = (
+        "Origin" in headers
+        or "Sec-Fetch-Site" in headers
+        or (agent.startswith("Mozilla/") and "PowerShell" not in agent)
+        or ("Accept-Language" in headers and "Sec-Fetch-Mode" not in headers)
+    )
+    return is_browser and ipaddress.ip_address(local_address).is_loopback
