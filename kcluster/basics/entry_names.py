@@ -67,7 +67,7 @@ _DIRECTORY_NAMES: Final = {
 }
 
 _FILE_NAMES: Final = {
-    Entry.CLUSTER_FILE: r"lock|cluster\.json(\.tmp)?",
+    Entry.CLUSTER_FILE: r"lock|(cluster\.json|\.kcluster_settings)(\.tmp)?",
     Entry.SERVER_FILE: (
         "(lock|(recovery-point|replication|log-start|cleaner)-offset-checkpoint"
         r"|\.kafka_cleanshutdown|\.kcluster_[a-z_]+)(\.tmp)?|case\.tmp"

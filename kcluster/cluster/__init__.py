@@ -15,6 +15,7 @@ AsyncCluster has the same methods, as coroutines. The files:
     topic               Topic: writes and reads the records of one topic
 
     spec                the options, the file and the defaults of a start, merged and checked
+    start_configs       merges the broker configs of a start with those of the last start
     starting            starts and fills the cluster of a spec
     project/            the topics, users and so on that kcluster.toml describes
     owned_supervisor    the supervisor of a cluster that this program has started, and ends

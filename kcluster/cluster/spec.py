@@ -17,14 +17,13 @@ from kcluster.basics.command_hints import PROJECT_FILE, unused_project_file_note
 from kcluster.basics.limits import DEFAULT_BROKERS, FIRST_ID_MAX
 from kcluster.basics.quantities import parse_integer
 from kcluster.config.values import stringify_configs
-from kcluster.errors import ArgumentError, InvalidInput, check_choice
+from kcluster.errors import ArgumentError, InvalidInput, Unhealthy, check_choice
 from kcluster.supervisor_client.cluster_file import BrokerEntry, ClusterFile, read_cluster
 from kcluster.supervisor_client.deletion import Requester, permit_deletion
 from kcluster.supervisor_client.directories import cluster_directory
 from kcluster.supervisor_client.emulated_release import parse_kafka_release
 from kcluster.supervisor_client.option_names import (
     FrontEnd,
-    check_start_configs,
     option_name,
     start_hint,
     use_option_spelling,
@@ -83,6 +82,11 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
     """The names of the configs that the user has given for this start, if `config` also has some
     from a config file or a variable. Only the named configs may make the cluster delete more
     records."""
+    unset: Sequence[str] = ()
+    """The names of the configs of earlier starts that the user removes."""
+    is_for_image: bool = False
+    """Whether the container image has given the configs. They then last only for as long as it
+    gives them."""
     port: int | None = None
     any_port: bool | None = None
     """By default, any ports are taken unless `port` is given."""
@@ -122,8 +126,10 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
     content: InitialContent | None = None
     """The topics, users, schemas and so on to create in the cluster; None if there are none. The
     constructor sets it."""
+    config_sources: dict[str, str] | None = None
+    """Where each of the configs comes from: see `start_configs.py`. The constructor sets it."""
     kept_config_warnings: list[str] = []
-    """A warning for each config that keeps its value of the last start, in order to keep records.
+    """A warning for each config that keeps its value of the last start in place of another one.
     The constructor sets them."""
 
     def __post_init__(self) -> None:
@@ -134,16 +140,9 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
             if self.typed_configs is None:
                 self.typed_configs = list(self.config or ())
             self._apply_project_file()
-            if self.config:
-                start = check_start_configs(self.config)
-                for note in start.no_effect_warnings():
-                    self.warn(note)
-                self.config = start.options
-                self._move_node_id_to_first_id(start.options)
-        if self.reader != "up":  # Only `up` keeps the brokers and configs of an earlier start.
+            self._merge_configs()
+        if self.reader != "up":  # Only `up` keeps the number of brokers of an earlier start.
             self.brokers = self.brokers or DEFAULT_BROKERS
-            self.config = self.config or {}
-        self._keep_configs_that_keep_records()
         if self.fresh is not None:
             permit_deletion(self.data_dir, "fresh start", self.fresh)
 
@@ -197,10 +196,6 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
             project.quotas = {}
         self.brokers = self.brokers or project.brokers.count
         self.like_kafka = self.like_kafka or project.brokers.like_kafka
-        stored = None if self.is_new else self.previous_cluster_file.options
-        keeps_stored_configs = self.reader == "up" and not self.config
-        configs = None if keeps_stored_configs else dict(self.config or {})
-        self.config = self.content.merge_broker_configs(self.name, configs, stored)
         needs_auth = project.users and not self.expected_cluster_file().security.mechanisms
         if needs_auth and self.auth is None:
             self.auth = "scram"
@@ -208,6 +203,26 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
             self.acls = True
         if project.schemas and self.schema_registry is None:
             self.schema_registry = True
+
+    def _merge_configs(self) -> None:
+        """Combine the given configs with those of the project's file and of the last start."""
+        project = self.content.projects[-1] if self.content else None
+        has_table = project is not None and project.brokers.config
+        if not (self.config or self.unset or has_table or self.previous_cluster_file.options):
+            return
+        from kcluster.cluster.start_configs import merge_configs  # noqa: PLC0415 - most starts have no configs
+
+        configs = merge_configs(self, project)
+        for note in configs.notes:
+            self.warn(note)
+        self._move_node_id_to_first_id(configs.options)
+        self.config = configs.options
+        self.config_sources = configs.sources
+        self.kept_config_warnings = configs.warnings
+        if configs.differences and self.content and not self.content.conflict:
+            what = f"cluster {self.name} differs from {self.content.projects[-1].path}"
+            hint = f"kcluster up -c {self.name} --fresh, which deletes its data"
+            self.content.conflict = Unhealthy(what, "\n".join(configs.differences), hint)
 
     def _move_node_id_to_first_id(self, config: dict[str, str]) -> None:
         """Move `node.id` or `broker.id` from the configs to `first_id`, because the configs apply
@@ -226,30 +241,6 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
                     start_hint(first_id=int(value)),
                 )
             self.first_id = int(value)
-
-    def _keep_configs_that_keep_records(self) -> None:
-        """Keep a config at its value of the last start if its new value could delete records.
-
-        This applies only to a new value that the user has not typed, such as a default or a value
-        from a config file."""
-        if self.config is None or self.is_new:
-            return
-        from kcluster.config.deletion import deleting_changes  # noqa: PLC0415 - most starts have no configs
-        from kcluster.config.startup_settings import canonical_name  # noqa: PLC0415
-
-        stored = self.previous_cluster_file.options
-        option = "-X" if self.reader == "up" else "the config"
-        typed = set(map(canonical_name, self.typed_configs or ()))
-        for name, old, new in deleting_changes(stored, self.config):
-            if name in typed:
-                continue
-            others = {key: text for key, text in self.config.items() if canonical_name(key) != name}
-            kept = {key: text for key, text in stored.items() if canonical_name(key) == name}
-            self.config = others | kept
-            self.kept_config_warnings.append(
-                f"{name}={old} of the last start stays, because {new} could delete records;"
-                f" to change it, start with {option} {name}={new}"
-            )
 
     def with_min_isr_and_defaults(self, **config: object) -> ClusterSpec:
         """Set these broker configs and `min.insync.replicas`, unless an option or the file has
@@ -324,6 +315,8 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
             "is_any_port": is_any_port,
             "rotates_ports": self.rotates_ports and self.port is None,
             "options": self.config,
+            "option_sources": self.config_sources,
+            "unset_options": list(self.configs_dropped_on_restart()) if self.unset else [],
             "is_ephemeral": is_ephemeral,
             "is_fresh": self.fresh is not None,
             "is_detached": self.detached,

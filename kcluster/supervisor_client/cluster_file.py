@@ -23,12 +23,24 @@ from kcluster.basics.entry_names import Entry
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.config.releases import LIKE_KAFKA
 from kcluster.errors import UsageError
-from kcluster.supervisor_client.entries import CONTENTS, own_names
+from kcluster.supervisor_client.entries import CONTENTS, own_entries, own_names
 from kcluster.supervisor_client.listener_options import ExtraListener, connectable_host
+from kcluster.supervisor_client.sasl_mechanisms import parse_mechanisms
 from kcluster.wire.security import Security
 from kcluster.world import platform
 
 FIRST_PORT: Final = 19092
+
+SETTINGS_COPY: Final = ".kcluster_settings"
+"""The second copy of cluster.json, from which a damaged or missing file is repaired."""
+
+_KEEP_ALL_RECORDS: Final = {
+    "log.retention.ms": "-1",
+    "log.cleanup.policy": "",
+    "log.cleaner.enable": "false",
+    "offsets.retention.minutes": str(2**31 - 1),
+}
+"""Broker configs that delete no record which any other broker configs would keep."""
 
 REWRITE_S: Final = 4.0
 """How long a command waits for the supervisor to write a lost cluster.json again."""
@@ -84,6 +96,9 @@ class ClusterFile(msgspec.Struct):
     like_kafka: str = ""
     """The release of Apache Kafka that the cluster imitates (`--like-kafka`), such as "3.9"; empty
     for none."""
+    option_sources: dict[str, str] = {}
+    """Where each of `options` has come from: see `cluster/start_configs.py`. A config without a
+    source stays until a start gives another value or removes it."""
 
     @property
     def settings(self) -> dict[str, str]:
@@ -133,37 +148,77 @@ another thread examines that class for its first use."""
 
 
 def read_cluster(directory: Path) -> ClusterFile | None:
-    """Read cluster.json. None when it does not exist. Raises UsageError when it is damaged."""
+    """Read cluster.json. None when the directory has no cluster.
+
+    Raises UsageError when the file is damaged, or is missing beside the data of a cluster."""
     path = directory / "cluster.json"
     try:
         data = path.read_bytes()
     except (FileNotFoundError, NotADirectoryError):
+        if _has_lost_cluster_file(directory):
+            why = "the directory still has the data of a cluster"
+            raise UsageError(f"{path} is missing", why, _repair_hint(path)) from None
         return None
     except OSError as error:
         raise UsageError(f"cannot read {path}", str(error.strerror), "kcluster ls") from error
     try:
         return _DECODER.decode(data)
     except msgspec.DecodeError as error:
-        raise _damage_error(path, str(error) if data else "it is empty") from error
+        why = str(error) if data else "it is empty"
+        raise UsageError(f"{path} is damaged", why, _repair_hint(path)) from error
 
 
-def _damage_error(path: Path, why: str) -> UsageError:
-    """Return the error for a damaged cluster.json, with a replacement that keeps the data."""
+def _has_lost_cluster_file(directory: Path) -> bool:
+    """Whether a directory without cluster.json has the data of a stopped cluster that lasts.
+
+    A snapshot has the directories of servers too, but neither logs nor the copy of the settings."""
+    try:
+        if not ((directory / SETTINGS_COPY).exists() or (directory / "logs").is_dir()):
+            return False
+        if not own_entries(directory, Entry.SERVER, Entry.IN_SERVER):
+            return False
+    except OSError:
+        return False
+    from kcluster.supervisor_client.ephemeral import is_ephemeral_directory  # noqa: PLC0415 - it imports this module
+
+    return not (is_ephemeral_directory(directory) or platform.is_directory_claimed(directory))
+
+
+def _repair_hint(path: Path) -> str:
+    """Return how to write a cluster.json that keeps the data, and admits no more clients."""
     directory = path.parent
-    brokers = brokers_with_data(directory)
-    replacement = {
-        "name": "recovered",  # The next start stores the real name, as after a rename.
-        "directory": str(directory),
-        "first_id": brokers[0].id if brokers else 1,
-        "seats": brokers,
-    }
-    hint = (
-        f"to keep the data, repair the file, or run `{write_command(path, replacement)}` and start"
-        " the cluster with all the options that it had, such as --auth and -X"
-        ' (for --like-kafka 3.9, add "like_kafka":"3.9" to the file);'
+    try:
+        cluster = _DECODER.decode((directory / SETTINGS_COPY).read_bytes())
+        effect = "which restores the settings of the last start"
+    except (OSError, msgspec.DecodeError):
+        cluster = _strictest_cluster_file(directory)
+        effect = (
+            "which turns off retention and compaction and turns on --auth scram and --acls, because"
+            " the earlier settings are unknown; then start the cluster with all the options that"
+            " it had, or with --no-auth --no-acls if it was open"
+            ' (for --like-kafka 3.9, add "like_kafka":"3.9" to the file)'
+        )
+    defaults = msgspec.to_builtins(ClusterFile(""))
+    fields = msgspec.to_builtins(cluster).items()
+    replacement = {name: value for name, value in fields if value != defaults[name]}
+    return (
+        f"to keep the data, run `{write_command(path, replacement)}`, {effect};"
         f" to delete the cluster instead, run `rm -r {shlex.quote(str(directory))}`"
     )
-    return UsageError(f"{path} is damaged", why, hint)
+
+
+def _strictest_cluster_file(directory: Path) -> ClusterFile:
+    """Return settings for a cluster whose own are unknown, with the brokers that have data."""
+    brokers = brokers_with_data(directory)
+    has_tls = os.path.exists(security_dir(directory) / "broker.pem")  # noqa: PTH110 - never raises
+    return ClusterFile(
+        name="recovered",  # The next start stores the real name, as after a rename.
+        directory=str(directory),
+        first_id=brokers[0].id if brokers else 1,
+        brokers=brokers,
+        options=_KEEP_ALL_RECORDS | ({"ssl.client.auth": "required"} if has_tls else {}),
+        security=Security(has_tls=has_tls, mechanisms=parse_mechanisms("scram"), has_acls=True),
+    )
 
 
 def brokers_with_data(directory: Path) -> list[BrokerEntry]:
@@ -201,7 +256,9 @@ def has_cluster(directory: Path) -> bool:
 
     False also when it cannot be read, for example because a disk has failed."""
     try:
-        return (directory / "cluster.json").exists() or lock_holder_pid(directory) is not None
+        if (directory / "cluster.json").exists() or lock_holder_pid(directory) is not None:
+            return True
+        return _has_lost_cluster_file(directory)
     except OSError:
         return False
 
@@ -220,7 +277,7 @@ def taken_names(directory: Path) -> list[str]:
         for name in own_names(directory, kind):
             if not own_names(directory / name, contents):
                 names.discard(name)
-    return sorted(names - {"lock", "cluster.json.tmp"})
+    return sorted(names - {"lock", "cluster.json.tmp", SETTINGS_COPY, f"{SETTINGS_COPY}.tmp"})
 
 
 def is_free_for_new_cluster(directory: Path) -> bool:

@@ -11,7 +11,7 @@ from typing import Final
 from kcluster.basics import clock
 from kcluster.basics.entry_names import Entry, is_directory_name
 from kcluster.errors import UsageError
-from kcluster.supervisor_client.cluster_file import security_dir
+from kcluster.supervisor_client.cluster_file import SETTINGS_COPY, security_dir
 from kcluster.supervisor_client.deletion import DeletionPermit
 from kcluster.supervisor_client.entries import CONTENTS, own_entries, own_names
 
@@ -32,7 +32,7 @@ def delete_cluster_files(permit: DeletionPermit, *, is_fresh_start: bool = False
     else:
         paths = own_entries(directory, Entry.IN_CLUSTER & ~Entry.CLUSTER_FILE)
     delete_own_directories(paths)
-    for name in ("cluster.json.tmp", "cluster.json"):
+    for name in (f"{SETTINGS_COPY}.tmp", SETTINGS_COPY, "cluster.json.tmp", "cluster.json"):
         (directory / name).unlink(missing_ok=True)
 
 

@@ -22,7 +22,7 @@ class TraceLog:
 
         It is rotated at `size_max` bytes, and one older file is kept."""
         self.path = Path(path)
-        self.path.parent.mkdir(parents=True, exist_ok=True)
+        self.path.parent.mkdir(0o700, parents=True, exist_ok=True)
         self._file = RotatingFile(self.path, Path(f"{path}.1"), size_max)
 
     def write(self, wall_ms: int, traces: Iterable[Any]) -> None:

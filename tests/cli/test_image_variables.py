@@ -157,8 +157,8 @@ def test_choices_come_from_arguments_then_variables_then_the_file(
         read_choices({"KCLUSTER_WEB_PORT": "yes"}, [])
 
 
-def test_the_setting_that_replaces_those_of_the_last_start_sets_nothing() -> None:
-    assert settings([UP[UP.index("-X") + 1]]) == {}
+def test_the_image_does_not_pass_its_variables_as_typed_settings() -> None:
+    assert "--for-image" in UP
 
 
 @pytest.mark.parametrize(

@@ -126,7 +126,7 @@ def test_the_table_of_brokers_adds_to_earlier_options_and_never_shortens_the_ret
     assert configs() == forever | {"num.partitions": "2"}
     assert "takes effect at the next start" in run(RESET, file=f"{table}num.partitions=3").stderr
     done = restart(UP, file=f'{table}"log.retention.hours" = 1')
-    assert (done.returncode, "could delete records" in done.stderr) == (10, True)
+    assert (done.returncode, "of an earlier start stays" in done.stderr) == (0, True)
     assert configs() == forever
     done = restart(f"{UP} -X log.retention.minutes=5")
     assert (done.returncode, configs()) == (0, {"log.retention.minutes": "5"})
@@ -134,7 +134,9 @@ def test_the_table_of_brokers_adds_to_earlier_options_and_never_shortens_the_ret
 
 def test_up_lists_the_configs_that_it_drops_and_warns_of_weaker_security() -> None:
     assert run(f"{UP} -X num.partitions=2 -X connections.max.reauth.ms=60000").returncode == 0
-    other = f"{UP} -X log.retention.ms=-1"
+    unset = "--unset num.partitions --unset connections.max.reauth.ms"
+    assert "requested the default, running with 2" in run(f"{UP} {unset}").stderr
+    other = f"{UP} -X log.retention.ms=-1 {unset}"
     assert restart(f"{other} --dry-run").stdout.splitlines()[1:] == [
         "would set log.retention.ms=-1 for the brokers",
         "would drop -X num.partitions=2 of the last start",

@@ -12,7 +12,6 @@ import pytest
 from kcluster.basics.partitions import TopicPartition
 from kcluster.cluster import starting
 from kcluster.cluster.local_connection import LocalConnection
-from kcluster.cluster.project.broker_configs import merge_configs
 from kcluster.cluster.project.file import Project
 from kcluster.cluster.project.plan import ProjectPlan
 from kcluster.cluster.project.start_options import ClusterOrigin
@@ -59,16 +58,10 @@ def test_a_cluster_is_ephemeral_only_without_a_directory_or_on_request(tmp_path:
 
 def test_up_without_configs_keeps_those_of_the_last_start(project_file: Path) -> None:
     stopped_cluster(configs={"min.insync.replicas": "2", **FOREVER})
-    assert configs_at_start(reader="up") is None
+    stored = {"min.insync.replicas": "2", **FOREVER}
+    assert configs_at_start(reader="up") == stored
     project_file.write_text("[topics.orders]")
-    assert configs_at_start(reader="up", file=project_file) is None
-
-
-@pytest.mark.parametrize("reader", ["up", "python"])
-def test_an_omitted_config_stays_if_its_default_could_delete_records(reader: str) -> None:
-    stopped_cluster(configs={"num.partitions": "2", **FOREVER})
-    other = {"message.max.bytes": "5000"}
-    assert configs_at_start(reader=reader, config=other) == other | FOREVER
+    assert configs_at_start(reader="up", file=project_file) == stored
 
 
 def test_python_keeps_the_retention_of_a_directory_that_no_name_leads_to(tmp_path: Path) -> None:
@@ -103,18 +96,17 @@ def test_the_file_of_a_project_does_not_lower_the_retention(
 
 def test_a_cluster_without_data_takes_the_retention_of_the_file(project_file: Path) -> None:
     project_file.write_text("[brokers.config]\nlog.retention.ms = 1000")
-    assert merge_configs(Project(project_file), None, None, {}) == (
-        {"log.retention.ms": "1000"},
-        [],
-    )
+    assert configs_at_start(file=project_file) == {"log.retention.ms": "1000"}
 
 
 def test_a_retention_of_the_file_that_is_left_out_is_reported(project_file: Path) -> None:
     project_file.write_text("[brokers.config]\nlog.retention.ms = 1000")
     stored = {"log.retention.ms": "-1", "num.partitions": "2"}
-    configs, [difference] = merge_configs(Project(project_file), None, stored, {})
-    assert configs == stored
-    assert "1000 could delete records" in difference
+    stopped_cluster(configs=stored)
+    spec = spec_of(reader="up", file=project_file)
+    assert spec.config == stored
+    assert spec.content and spec.content.conflict
+    assert "1000 could delete records" in spec.content.conflict.why
 
 
 @pytest.mark.parametrize(("end_offset", "is_lowered"), [(0, True), (1, False)])

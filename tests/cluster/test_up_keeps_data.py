@@ -90,7 +90,7 @@ def test_an_omitted_config_stays_if_its_default_could_delete_records():
         run(f"{UP} -X log.retention.hours=-1 -X num.partitions=2 --topic orders:1").returncode == 0
     )
     assert run("produce orders old").returncode == 0
-    other = f"{UP} -X message.max.bytes=5000"
+    other = f"{UP} --unset log.retention.ms --unset num.partitions -X message.max.bytes=5000"
     assert "log.retention.ms=-1 of the last start stays" in restart(f"{other} --dry-run").stderr
     [warning] = run(f"{other} --quiet").stderr.splitlines()
     assert "to change it, start with -X log.retention.ms=604800000" in warning
@@ -99,7 +99,7 @@ def test_an_omitted_config_stays_if_its_default_could_delete_records():
         cluster.advance(days=30)
     assert values() == [b"old"]
     assert restart(f"{UP} -X log.retention.minutes=5").returncode == 0
-    assert configs() == {"log.retention.minutes": "5"}
+    assert configs() == {"log.retention.minutes": "5", "message.max.bytes": "5000"}
     assert "dropped -X log.retention.minutes=5" in restart(other).stderr
 
 
@@ -114,13 +114,14 @@ def test_only_a_typed_option_lowers_the_retention(place, monkeypatch):
     assert restart(f"{UP} -X num.partitions=2").returncode == 0
     assert configs() == {"num.partitions": "2"}
     assert restart(f"{UP} -X log.retention.minutes=1").returncode == 0
-    assert configs() == {"log.retention.minutes": "1"}
+    assert configs() == {"log.retention.minutes": "1", "num.partitions": "2"}
 
 
 def test_a_file_does_not_lower_the_retention_to_the_default_beside_another_option():
     assert run(f"{UP} -X log.retention.ms=-1").returncode == 0
     done = restart(f"{UP} -X num.partitions=2", file="[brokers.config]\nlog.retention.hours = 168")
-    assert (done.returncode, configs()["log.retention.ms"]) == (10, "-1")
+    assert (done.returncode, configs()["log.retention.ms"]) == (0, "-1")
+    assert "-X log.retention.ms=-1 of an earlier start stays" in done.stderr
 
 
 @pytest.mark.extended

@@ -140,6 +140,12 @@ def up(
         max=65535,
     ),
     config: BrokerConfigs = None,
+    unset: list[str] | None = option(
+        "--unset KEY", "Remove a broker config of an earlier start; can be repeated."
+    ),
+    for_image: bool = flag(
+        "--for-image", "The options -X last only until the next start of the image.", hidden=True
+    ),
     file: Path | None = option(
         "-f, --file FILE",
         "Read options from this file instead of ./kcluster.toml; see kcluster config --help.",
@@ -153,8 +159,8 @@ def up(
     The TUI is that of `kcluster top`. When you leave it, it asks whether the cluster shall keep
     running. With --no-tui, or without a terminal, no TUI opens: the command stays in the
     foreground, and Ctrl-C stops the cluster. A cluster that was started before keeps its data and
-    its options, except that any -X replaces all earlier ones; only those stay without which
-    records could be deleted. It gets the topics, users and so on of kcluster.toml; see
+    its options, including each -X until you change it or remove it with --unset. It gets the
+    topics, users and so on of kcluster.toml; see
     docs/guides/project.md in kcluster's repository. If the cluster is already running, the command
     names the brokers that are down, and starts them if none runs.
 
@@ -224,6 +230,8 @@ def up(
         detached=detach or has_tui,
         timeout=parse_duration_ms(timeout) / 1000,
         typed_configs=parse_settings(option_defaults.typed_broker_configs(context)).keys(),
+        unset=unset or (),
+        is_for_image=for_image,
         **cluster_arguments(context) | {"port": port, "auth": "none" if no_auth else auth},
     )
     if dry_run:
@@ -400,7 +408,7 @@ class _UpCommand:
 
             dropped = f"dropped -X {name}={value} of the last start"
             if reset_weakens_security(name, value):
-                output.warning(f"{dropped}, so the cluster is less secure; give that option again")
+                output.warning(f"{dropped}, so the cluster is less secure")
             else:
                 output.note(dropped)
 

@@ -93,7 +93,8 @@ def _command_candidates(name: str, before: Sequence[str], current: str) -> Candi
         yield from _value_candidates(pending, path, before, current)
     elif current.startswith("-"):
         for flag, option in options.items():
-            yield flag, (option.help or "").rstrip(".")
+            if not option.hidden:
+                yield flag, (option.help or "").rstrip(".")
         yield "--help", "Show this command's help"
     elif arguments:
         argument = arguments[min(argument_count, len(arguments) - 1)]

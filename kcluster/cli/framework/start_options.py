@@ -93,8 +93,7 @@ BrokerConfigs = Annotated[
     list[str] | None,
     shared_option(
         "-X KEY=VALUE",
-        "Set a broker config; can be repeated. A start with -X drops the -X of earlier starts,"
-        " except those that keep records from being deleted.",
+        "Set a broker config; can be repeated. The cluster keeps it for later starts.",
         callback=option_defaults.merge_broker_configs,
     ),
 ]

@@ -46,8 +46,8 @@ UP = (
     "kcluster", "up", "--detach", "--quiet",
     # The commands in the container have their own listener, which depends on no name or address.
     "--host=127.0.0.1", "--advertise=", "--no-containers",
-    # This setting has no effect. Without any -X, a removed variable would keep its last value.
-    "-X", "enable.kraft=true",
+    # The image passes its variables as -X. Without this flag, a removed one would keep its value.
+    "--for-image",
 )  # fmt: skip
 
 

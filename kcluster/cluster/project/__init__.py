@@ -3,7 +3,6 @@
 tables           what each table may have
 file             reads and checks the file, and finds the line of a mistake
 initial_content  chooses the files and options that a start or a reset applies
-broker_configs   merges the broker configs of a file with the options and an earlier start
 plan             finds the changes that a cluster needs for them, and carries them out
 schemas          parses and registers the schemas of a file
 seed_records     checks and writes the records of a file

@@ -16,7 +16,6 @@ import msgspec
 from msgspec.structs import replace
 
 from kcluster.basics.user_files import read_toml
-from kcluster.cluster.project import broker_configs
 from kcluster.cluster.project.file import Project
 from kcluster.cluster.project.plan import OnNote, ProjectPlan
 from kcluster.cluster.project.seed_records import fingerprint
@@ -106,27 +105,6 @@ class InitialContent(msgspec.Struct):
             hint = f"{fix}, or --file {file} to apply it anyway"
             content.conflict = Unhealthy(what, "\n".join(conflicts), hint)
         return content
-
-    def merge_broker_configs(
-        self, cluster: str, given: dict[str, str] | None, stored: dict[str, str] | None
-    ) -> dict[str, str] | None:
-        """Return the broker configs for a start, as `broker_configs.merge_configs` does, and
-        remember which of them the file has set."""
-        project = self.projects[-1]
-        earlier = self.origin.broker_configs
-        if not (project.brokers.config or earlier):
-            return given
-        of_same_file = earlier if self.origin.project_files == [project.path] else {}
-        configs, differences = broker_configs.merge_configs(project, given, stored, of_same_file)
-        of_file = {**earlier, **parse_settings(project.brokers.config).options}
-        typed = parse_settings(given or {}).options
-        remembered = {name: value for name, value in of_file.items() if name not in typed}
-        self.origin = replace(self.origin, broker_configs=remembered)
-        if differences and not self.conflict:
-            what = f"cluster {cluster} differs from {project.path}"
-            hint = f"kcluster up -c {cluster} --fresh, which deletes its data"
-            self.conflict = Unhealthy(what, "\n".join(differences), hint)
-        return configs
 
     @classmethod
     def for_reset(

@@ -33,8 +33,6 @@ class ClusterOrigin(msgspec.Struct, frozen=True, kw_only=True):
     seeds: dict[str, str] | None = None
     """For each topic, a hash of the seed records that a project file has written to it. Earlier
     releases did not store these."""
-    broker_configs: dict[str, str] = {}
-    """The broker configs that have come from a file, and not from an option -X."""
     applied_files: dict[str, str] = {}
     """All files that were applied since the cluster was last empty, each with the working directory
     of that command. It also has the files that a reset no longer applies, because their data is

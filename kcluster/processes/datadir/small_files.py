@@ -51,7 +51,7 @@ def open_log(path: Path) -> int:
 def make_private(directory: Path) -> None:
     """Restrict a directory to its owner (mode 0700).
 
-    This is used for the coordinator, whose metadata log has the keys of SCRAM users. Errors are
+    This protects records, logs, and the keys of SCRAM users in the metadata log. Errors are
     ignored, so that a cluster also starts on a file system without modes."""
     with contextlib.suppress(OSError):
         directory.chmod(0o700)

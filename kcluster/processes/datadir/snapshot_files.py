@@ -190,6 +190,7 @@ def copy_cluster(cluster_dir: Path, names: Sequence[str], recovered_brokers: Seq
     _delete_directory(target)
     with _deleted_on_error(target):
         make_directory(target.parent)
+        make_private(target.parent)
         target.mkdir()
         for name in names:
             if (cluster_dir / name).is_dir():
@@ -230,8 +231,7 @@ def _copy_data(source: Path, target: Path) -> dict[TopicPartition, int]:
 
     Returns the base offset of the last segment of each partition."""
     target.mkdir(parents=True)
-    if target.name == COORDINATOR_NAME:
-        make_private(target)
+    make_private(target)
     end_offsets: dict[TopicPartition, int] = {}
     for name in own_names(source, Entry.SERVER_FILE):
         if not name.endswith((*_UNFINISHED, *_OF_FAULTS)):
@@ -360,14 +360,12 @@ def _finish_restore(cluster_dir: Path) -> None:
 def finish_interrupted_restore(cluster_dir: Path) -> None:
     """Finish a restore that was interrupted, and delete what other interrupted work has left.
 
-    Also make snapshots of older versions private. Call this before the cluster starts."""
+    Call this before the cluster starts."""
     if (cluster_dir / SNAPSHOTS).is_dir():
         _finish_restore(cluster_dir)
         for name in (_NEW, _NEXT):
             _delete_directory(cluster_dir / SNAPSHOTS / name)
         empty_trash(cluster_dir)
-        for directory in own_entries(cluster_dir / SNAPSHOTS, Entry.SNAPSHOT, Entry.COORDINATOR):
-            make_private(directory)
 
 
 def empty_trash(cluster_dir: Path) -> None:

@@ -2,11 +2,14 @@
 
     <data home>/kcluster/<name>      the directory, or a link to another one (`--dir`)
       cluster.json                   settings, brokers and addresses; replaced atomically
+      .kcluster_settings             a copy of the settings, for the repair of cluster.json
       lock                           pid of the supervisor
       coordinator/  broker-<id>/     data; each directory is locked by its process
       logs/                          log files of the processes
       snapshots/                     see `snapshot_files.py`
-      security/                      certificates, keys and passwords; only its owner may read it
+      security/                      certificates, keys and passwords
+
+Only the owner may enter these directories.
 
 `locked_directory.py` locks and deletes the directory. `supervisor_client/directories.py` decides
 which directory a cluster uses, and `entries.py` there which of its entries are ours.
@@ -34,7 +37,7 @@ from kcluster.processes.datadir.metadata_check import (
     logs_of_other_cluster_id,
     require_current_metadata,
 )
-from kcluster.processes.datadir.small_files import write_secret
+from kcluster.processes.datadir.small_files import make_private, write_secret
 from kcluster.processes.datadir.snapshot_files import finish_interrupted_restore
 from kcluster.processes.network.broker_ports import BrokerPorts
 from kcluster.processes.network.registry_port import RegistryPort, is_registry_port_free
@@ -45,6 +48,7 @@ from kcluster.processes.network.socket_directory import (
 from kcluster.processes.servers.shutdown_marker import mark_possibly_lossy
 from kcluster.supervisor_client.cluster_file import (
     FIRST_PORT,
+    SETTINGS_COPY,
     BrokerEntry,
     ClusterFile,
     read_if_locked,
@@ -118,6 +122,8 @@ class Workdir(LockedDirectory):
             for data_dir in own_entries(self.directory, Entry.BROKER):
                 mark_possibly_lossy(data_dir)
         (self.directory / "logs").mkdir(exist_ok=True)
+        for directory in own_entries(self.directory, Entry.SERVER | Entry.LOGS | Entry.SNAPSHOTS):
+            make_private(directory)
         if self.cluster.registry_port and self.cluster.security != Security():
             token = make_password().encode()  # Each start makes a new one, so it needs no sync.
             write_secret(registry_token_file(self.security_dir), token, durable=False)
@@ -201,9 +207,24 @@ class Workdir(LockedDirectory):
     # --- cluster.json ---------------------------------------------------------------------
 
     def save_cluster_file(self) -> None:
+        if not self.cluster.is_ephemeral:
+            self._save_settings_copy()
         data = msgspec.json.format(msgspec.json.encode(self.cluster), indent=2)
         replace_file(self.directory / "cluster.json", data)
         self._saved_json = data
+
+    def _save_settings_copy(self) -> None:
+        """Write the copy of cluster.json if it differs. It lacks the fields that change at each
+        start, so most starts need no further sync."""
+        settings = msgspec.structs.replace(
+            self.cluster, incarnations_reserved=0, supervisor_pid=0, control_endpoint="", sockets=""
+        )
+        data = msgspec.json.encode(settings)
+        path = self.directory / SETTINGS_COPY
+        with contextlib.suppress(OSError):
+            if path.read_bytes() == data:
+                return
+        replace_file(path, data)
 
     def next_incarnation(self) -> int:
         """Return the incarnation number for a starting process.

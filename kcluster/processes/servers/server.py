@@ -23,7 +23,7 @@ from typing import Protocol
 
 import msgspec
 
-from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
+from kcluster.basics.process_ids import SUPERVISOR
 from kcluster.config.settings import Settings
 from kcluster.core import traces
 from kcluster.core.traces import Trace
@@ -143,8 +143,7 @@ class ServerRuntime:
         self.arguments = arguments
         directory = Path(arguments.data_dir)
         make_directory(directory)
-        if arguments.id == COORDINATOR:
-            make_private(directory)
+        make_private(directory)
         lock = platform.lock_directory(directory)
         if lock is None:
             raise UsageError(f"{arguments.data_dir} is in use by another process")

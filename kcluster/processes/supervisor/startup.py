@@ -241,7 +241,9 @@ def _lock_dir_and_configure(up: c.Up) -> Workdir:
         cluster.like_kafka = up.like_kafka or cluster.like_kafka
         apply_listener_options(cluster, up)
         cluster.restart = up.restart if up.restart is not None else cluster.restart
-        cluster.options = up.options if up.options is not None else cluster.options
+        if up.options is not None:
+            cluster.options = up.options
+            cluster.option_sources = up.option_sources or {}
         cluster.transport = up.transport if up.transport is not None else cluster.transport
         cluster.security = _resolve_security(up, cluster)
         has_registry = bool(cluster.registry_port) if up.has_registry is None else up.has_registry
@@ -366,6 +368,9 @@ def _list_option_differences(up: c.Up, cluster: ClusterFile) -> list[str]:
     ]
     for key, value in (up.options or {}).items():
         pairs.append((f"-X {key}", value, cluster.options.get(key)))
+    for key in up.unset_options:
+        if key in cluster.options:
+            pairs.append((f"-X {key}", "the default", cluster.options[key]))
     return [
         f"{name}: requested {requested}, running with {_format_option_value(current)}"
         for name, requested, current in pairs

@@ -78,6 +78,11 @@ class Up(msgspec.Struct, frozen=True, tag=True):
     `supervisor_client/option_names.py`."""
     rotates_ports: bool = False
     """Whether a new cluster gets ports that no recent cluster has had."""
+    option_sources: dict[str, str] | None = None
+    """Where each of `options` comes from, as cluster.json stores it."""
+    unset_options: list[str] = []
+    """The stored configs that `--unset` removes. A running cluster that has one differs from this
+    request."""
 
 
 class Progress(msgspec.Struct, frozen=True, tag=True):

@@ -35,7 +35,8 @@ def test_a_directory_of_format_1_opens_and_every_replica_frees_its_disk(
     keeping = {"log.retention.ms": "-1"}  # The records are older than the default of 7 days.
     cluster = own_cluster(NAME, is_ephemeral=False, options=often | keeping)
     cluster.wait_healthy()
-    assert (cluster.directory / "coordinator").stat().st_mode & 0o777 == 0o700
+    directories = [path for path in cluster.directory.iterdir() if path.is_dir()]
+    assert {path.stat().st_mode & 0o777 for path in directories} == {0o700}
     assert len(killing.read_all(cluster.bootstrap, "plain")) == 3000
     assert all(record_bytes(cluster))
     alter(AdminClient({"bootstrap.servers": cluster.bootstrap}), "plain", retention_ms="1")

@@ -76,6 +76,7 @@ def test_a_fresh_start_keeps_snapshots_and_deletes_records_and_metadata() -> Non
     create_files(directory, "coordinator/lock", "snapshots/one/snapshot.json", "notes/todo.txt")
     Workdir.lock_and_load("dev", is_fresh=True).commit_start()
     assert files_in(directory) == {
+        ".kcluster_settings",
         "cluster.json",
         "lock",
         "snapshots/one/snapshot.json",
@@ -148,7 +149,7 @@ def test_a_failed_start_keeps_an_existing_cluster_that_has_no_topics() -> None:
     workdir.cluster.options = {"log.retention.ms": "1"}
     workdir.commit_start()
     workdir.roll_back_start()
-    assert files_in(directory) == {"cluster.json", "lock", "coordinator/lock"}
+    assert files_in(directory) == {".kcluster_settings", "cluster.json", "lock", "coordinator/lock"}
     assert read_cluster(directory).options == {}
 
 

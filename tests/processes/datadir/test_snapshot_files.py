@@ -235,18 +235,16 @@ def test_a_broker_learns_that_it_was_restored(cluster: Path) -> None:
     assert (cluster / "broker-1" / GAPS_FILE).exists()
 
 
-def test_only_the_owner_can_read_copies_of_the_metadata_log(cluster: Path) -> None:
+def test_only_the_owner_can_read_copies_of_records_and_metadata(cluster: Path) -> None:
     def modes(directory: Path) -> list[int]:
         return [(directory / name).stat().st_mode & 0o777 for name in ("coordinator", "broker-1")]
 
-    private = [0o700, modes(cluster)[1]]
+    private = [0o700, 0o700]
     snapshot = save(cluster)
     assert modes(cluster / "snapshots/before") == private
     restore(cluster, snapshot)
     assert modes(cluster) == private
-    (cluster / "snapshots/before/coordinator").chmod(0o755)
-    files.finish_interrupted_restore(cluster)
-    assert modes(cluster / "snapshots/before") == private
+    assert (cluster / "snapshots").stat().st_mode & 0o777 == 0o700
 
 
 def test_a_snapshot_is_restored_several_times(cluster: Path) -> None:

@@ -475,3 +475,13 @@ def test_links_in_a_directory_of_another_user_are_not_followed(
     monkeypatch.setattr(os, "getuid", lambda: other_uid)
     (unwritable_home / f"kcluster-{other_uid}").mkdir(0o755)
     assert directories.fallback_home() is None
+
+
+def test_a_start_makes_records_logs_and_snapshots_private(home: Path) -> None:
+    claimed().release()
+    directories = [home / "dev" / name for name in ("broker-1", "logs", "snapshots")]
+    for directory in directories:
+        directory.mkdir(exist_ok=True)
+        directory.chmod(0o755)
+    claimed().release()
+    assert {directory.stat().st_mode & 0o777 for directory in directories} == {0o700}
