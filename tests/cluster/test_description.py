@@ -218,7 +218,7 @@ RENAMED = {
     ("command", "method", "left_out"),
     [
         # A Cluster ends with its program, and is ephemeral unless it has a directory.
-        ("up", Cluster, "detach no_tui attached ephemeral no_auth dry_run"),
+        ("up", Cluster, "detach no_tui attached ephemeral no_auth dry_run unset for_image"),
         # A loop repeats a kill, and `Cluster.chaos` has a checked load.
         ("kill-broker", Cluster.kill, "times interval check max_outage dry_run"),
         # These methods take ids, which a program can choose at random.
