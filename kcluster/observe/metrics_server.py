@@ -89,7 +89,7 @@ class _MetricsHandler(WSGIRequestHandler):
         if not super().parse_request():
             return False
         names = [self.server.server_name.lower()]
-        if may_be_dns_rebinding(self.headers, self.connection.getsockname()[0], names):
+        if may_be_dns_rebinding(self.headers, self.connection, names):
             why = "A browser cannot read the metrics under this host name. Use localhost"
             self.send_error(HTTPStatus.FORBIDDEN, explain=why)
             return False

@@ -225,7 +225,7 @@ class _RequestHandler(http.server.BaseHTTPRequestHandler):
     def _authorize_and_dispatch(self, body: bytes) -> bytes:
         if self._lacks_tls:
             raise RegistryError(HTTPStatus.BAD_REQUEST, "This registry uses TLS: use https://.")
-        if may_be_dns_rebinding(self.headers, self._socket.getsockname()[0], self._server.names):
+        if may_be_dns_rebinding(self.headers, self._socket, self._server.names):
             raise RegistryError(
                 RegistryErrorCode.NOT_PERMITTED,
                 "A browser cannot use the registry under this host name. Use localhost, or start"

@@ -12,6 +12,7 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
+    import socket
     from email.message import Message
 
 _HOST: Final = re.compile(r"(?:\[(?P<ipv6>[0-9a-f:.]+)\]|(?P<name>[a-z0-9._-]+))(:[0-9]+)?")
@@ -32,7 +33,9 @@ def is_own_host(header: str, names: Collection[str]) -> bool:
     return True
 
 
-def may_be_dns_rebinding(headers: Message, local_address: str, names: Collection[str]) -> bool:
+def may_be_dns_rebinding(
+    headers: Message, connection: socket.socket, names: Collection[str]
+) -> bool:
     """Whether a browser has sent this request to a loopback address under a foreign name.
 
     Other programs may use any name, such as `host.docker.internal`."""
@@ -48,4 +51,4 @@ def may_be_dns_rebinding(headers: Message, local_address: str, names: Collection
         or (agent.startswith("Mozilla/") and "PowerShell" not in agent)
         or ("Accept-Language" in headers and "Sec-Fetch-Mode" not in headers)
     )
-    return is_browser and ipaddress.ip_address(local_address).is_loopback
+    return is_browser and ipaddress.ip_address(connection.getsockname()[0]).is_loopback
