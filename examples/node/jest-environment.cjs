@@ -3,6 +3,8 @@
 // See https://jestjs.io/docs/configuration#testenvironment-string.
 "use strict";
 const { AsyncLocalStorage } = require("node:async_hooks");
+const { existsSync } = require("node:fs");
+const { dirname, join } = require("node:path");
 
 // npm installs a folder as a symbolic link, so Jest's packages may not be above this file.
 const paths = [require.main?.path, process.cwd(), __dirname].filter(Boolean);
@@ -50,18 +52,35 @@ function withinEndTimeout(promise) {
   });
 }
 
+/** Returns the nearest directory above `path` that has a package.json, or at most `rootDir`. */
+function packageOf(path, rootDir) {
+  const directory = dirname(path);
+  if (directory === rootDir || directory === path) return rootDir;
+  return existsSync(join(directory, "package.json")) ? directory : packageOf(directory, rootDir);
+}
+
 module.exports = class KclusterEnvironment extends TestEnvironment {
   #contexts = new Map(); // Each test of Jest has the context of its current or next attempt here.
   #running = new Set(); // These are the contexts of the tests that have begun and not yet ended.
   #caller = new AsyncLocalStorage(); // Within the function of a test, this has its context.
   #ends = [];
   #isOver = false;
+  #directory; // kcluster runs here, or in the working directory if this is not set.
+
+  /** With `projects`, Jest runs the tests of all packages in one working directory. */
+  constructor(config, context) {
+    super(config, context);
+    if (config.globalConfig.projects?.length) {
+      this.#directory = packageOf(context.testPath, config.projectConfig.rootDir);
+    }
+  }
 
   async setup() {
     await super.setup();
     this.global.__kcluster_jest__ = {
       currentTest: () => this.#currentTest(),
       afterFile: (end) => (this.#isOver ? end() : this.#ends.push(end)),
+      directory: this.#directory,
     };
   }
 

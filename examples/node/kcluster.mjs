@@ -3,8 +3,6 @@
 // tests of a process share one cluster, which ends with the process because its standard input closes
 // then. In Jest, each file has its own cluster, and jest-environment.cjs ends it.
 import { spawn } from "node:child_process";
-import { existsSync } from "node:fs";
-import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 
 const INSTALL_HINT = `To install kcluster, run this in a clone of its repository:
@@ -16,7 +14,7 @@ const JEST_HINT = `In Jest, set "testEnvironment" to "kcluster/jest".`;
 /** After a test, Vitest waits this long for a last command, the report and the cleanups. */
 const END_TIMEOUT_MS = 60_000;
 
-/** jest-environment.cjs sets this: { currentTest, afterFile }. */
+/** jest-environment.cjs sets this: { currentTest, afterFile, directory }. */
 const jestEnvironment = globalThis.__kcluster_jest__;
 
 let running; // This is the process of the cluster, once a test has needed it.
@@ -184,7 +182,7 @@ async function reset() {
 async function attach() {
   const program = process.env.KCLUSTER_BIN || "kcluster";
   // In Jest, process.env is a copy, which spawn does not use by default.
-  const options = { cwd: projectDirectory(), env: process.env };
+  const options = { cwd: jestEnvironment?.directory, env: process.env };
   const child = spawn(program, ["up", "--ephemeral", "--attached"], options);
   await new Promise((resolve, reject) => {
     child.on("spawn", resolve);
@@ -223,10 +221,4 @@ async function attach() {
   }
   jestEnvironment?.afterFile(end);
   return { description: await read("kcluster could not start a cluster"), ask, end };
-}
-
-/** Returns the nearest directory upwards that has a kcluster.toml, if there is one. */
-function projectDirectory(here = process.cwd()) {
-  if (existsSync(join(here, "kcluster.toml"))) return here;
-  return here === dirname(here) ? undefined : projectDirectory(dirname(here));
 }

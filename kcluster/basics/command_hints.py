@@ -141,7 +141,8 @@ PROJECT_TABLES = ("brokers", "topics", "users", "acls", "quotas", "schemas")
 
 CHOSEN_CLUSTER_VARIABLE = "KCLUSTER_CHOSEN_CLUSTER"
 """This variable repeats KCLUSTER_CLUSTER if kcluster has set KCLUSTER_CLUSTER itself, as
-`kcluster run` does. Commands then do not report that the variable overrides the project's file."""
+`kcluster run` does. Commands then do not report that the variable overrides the project's file,
+and do not suspect that it is left over from another project."""
 
 _QUOTED = "'[^']*'|\"[^\"]*\""
 _COMMAND = re.compile(rf"kcluster ([a-z-]+)((?:{_QUOTED}|(?!, |; | && ).)*)(, or |; | && |)")
@@ -163,26 +164,24 @@ _is_saved = False
 does not run."""
 
 
-def unused_project_file_note() -> str:
-    """Return a note for the user if kcluster.toml exists only in a parent directory, otherwise "".
+def nearest_project_file(start: Path = Path()) -> Path | None:
+    """Return the nearest kcluster.toml at or above `start`, by default the working directory.
 
-    That file is not used, because its key `cluster` could lead `kcluster down` to a cluster that
-    the user does not expect.
+    All front ends find the project with this function. The search ends at the root of a repository,
+    and below the home directory. It also ends, without a result, at a file in a parent directory
+    that belongs neither to the user nor to the owner of `start`, because anybody can put a file
+    into a directory such as /tmp.
     """
-    if Path(PROJECT_FILE).is_file():
-        return ""
-    file = nearest_project_file()
-    if file is None:
-        return ""
-    return f"{file} is not used, because it is not in this directory"
-
-
-def nearest_project_file() -> Path | None:
-    """Return the kcluster.toml of the working directory, or of the nearest parent that has one."""
     with contextlib.suppress(OSError):  # The working directory may be deleted.
-        for directory in (Path.cwd(), *Path.cwd().parents):
+        if (file := start / PROJECT_FILE).is_file():
+            return file
+        home = Path(os.path.realpath(os.path.expanduser("~")))  # noqa: PTH111 - Path.home can raise
+        start = start.resolve()
+        for below, directory in itertools.pairwise((start, *start.parents)):
+            if home in (below, directory) or (below / ".git").exists():
+                break
             if (file := directory / PROJECT_FILE).is_file():
-                return file
+                return file if file.lstat().st_uid in (os.geteuid(), start.stat().st_uid) else None
     return None
 
 

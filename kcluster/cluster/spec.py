@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from kcluster.basics.command_hints import PROJECT_FILE, unused_project_file_note
+from kcluster.basics.command_hints import nearest_project_file
 from kcluster.basics.limits import DEFAULT_BROKERS, FIRST_ID_MAX
 from kcluster.basics.quantities import parse_integer
 from kcluster.config.values import stringify_configs
@@ -109,7 +109,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
     topics: Sequence[tuple[str, int, int]] = ()
     """The names, partitions and replicas of topics to create; -1 for the default number."""
     file: str | Path | bool = True
-    """True stands for ./kcluster.toml if that exists, and False for no file."""
+    """True stands for the nearest kcluster.toml if there is one, and False for no file."""
     is_file_named: bool = True
     """Whether the user has named the file explicitly. It then also overrides what another project's
     file describes for the same cluster."""
@@ -168,12 +168,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
 
     def _apply_project_file(self) -> None:
         """Take the settings that no option has set from the project's file."""
-        if (file := self.file) is True:
-            file = Path(PROJECT_FILE).is_file() and PROJECT_FILE
-            if self.reader == "python":
-                note = unused_project_file_note()
-                if note:
-                    self.warn(note)
+        file = nearest_project_file() if self.file is True else self.file
         if file:
             _require_utf8(Path(file).resolve())
         if not (file or self.topics or self.schemas):

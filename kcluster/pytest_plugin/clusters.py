@@ -11,7 +11,6 @@ The arguments of a cluster come from the ini options and from the marks of the t
 
 from __future__ import annotations
 
-import logging
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
@@ -20,11 +19,7 @@ from typing import Any, Final, NoReturn, Self
 
 import pytest
 
-from kcluster.basics.command_hints import (
-    PROJECT_FILE,
-    runnable,
-    unused_project_file_note,
-)
+from kcluster.basics.command_hints import nearest_project_file, runnable
 from kcluster.client.notes import log_note
 from kcluster.cluster import Cluster
 from kcluster.cluster.program_env import attach_to_inherited
@@ -77,10 +72,9 @@ class ClusterPool:
             "brokers": None if brokers in (None, "") else int(brokers),
             "config": dict(map(_parse_config_line, config.getini("kcluster_config"))),
         }
-        # An IDE may run a test in the test's directory, which lacks the project's file.
-        places = (config.invocation_params.dir, config.rootpath)
-        files = (file for place in places if (file := place / PROJECT_FILE).is_file())
-        self._defaults["file"] = next(files, False)
+        # An IDE may start pytest in a directory outside the project.
+        file = nearest_project_file(config.invocation_params.dir)
+        self._defaults["file"] = file or nearest_project_file(config.rootpath) or False
         if like := config.getoption("kcluster_like_kafka") or config.getini("kcluster_like_kafka"):
             self._defaults["like_kafka"] = like
         if config.getini("kcluster_schema_registry"):
@@ -229,10 +223,6 @@ class ClusterPool:
                 f"scenario {self._run.scenario} does not break the clusters that tests start for"
                 " themselves; call Cluster.chaos in such a test"
             )
-        if not self._defaults["file"]:
-            note = unused_project_file_note()
-            if note:
-                logging.getLogger("kcluster.cluster").warning(note)
         try:
             return Cluster(**arguments)
         except UsageError as error:

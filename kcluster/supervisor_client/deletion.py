@@ -7,9 +7,8 @@ Each function that empties, restores or removes a cluster takes a `DeletionPermi
     USER_CODE            The user's own code makes the call.
     ATTACHED_USER_CODE   The same, but not for a reset.
     FRESH_START          The starter of this supervisor has had a permit.
-    CommandLine          The cluster is not that of another project, nor the mere default where a
-                         project's file names another one. And the user has confirmed a purge, or
-                         the reset of a cluster that is not ephemeral.
+    CommandLine          The cluster is not that of another project. And the user has confirmed a
+                         purge, or the reset of a cluster that is not ephemeral.
 
 docs/reference/options.md tells users the same.
 """
@@ -44,22 +43,6 @@ class Caller(enum.Enum):
     """A supervisor was told to start without the old data; see `ClusterSpec.fresh`."""
 
 
-class ProjectCluster(NamedTuple):
-    """The cluster that a project's file names."""
-
-    name: str
-    file: Path
-
-    def refusal(self, default: str) -> UsageError:
-        """Return the error for a command that would delete in the cluster `default` instead."""
-        return UsageError(
-            f"cluster {default} is only the default; nothing was deleted",
-            f"{self.file} names cluster {self.name}, but this command does not use that name",
-            f"run the command in {self.file.parent} with -c {self.name},"
-            f" or add -c {default} to delete anyway",
-        )
-
-
 class CommandLine(NamedTuple):
     """What a command knows about the cluster that it is about to delete."""
 
@@ -68,8 +51,6 @@ class CommandLine(NamedTuple):
     """Whether -c is on the command line, and does not come from a variable or a file."""
     project_cluster: str | None
     """The cluster that the file of the command's own project names."""
-    missed_cluster: ProjectCluster | None
-    """The cluster of the nearest project's file, if `cluster` is only the default all the same."""
     other_projects: Sequence[str]
     """The files of other projects that have filled the cluster."""
     confirm: str | None
@@ -112,8 +93,7 @@ def permit_deletion(directory: Path, deletion: Deletion, requester: Requester) -
             _require_no_lasting_data(directory, deletion)
             _require_no_scenario(directory, deletion)
         case CommandLine():
-            _require_no_fallback(directory, requester)
-            _require_own_project(directory, requester)
+            require_own_project(directory, requester)
             _require_no_scenario(directory, deletion)
             _require_confirmation(directory, deletion, requester)
         case _:
@@ -154,24 +134,13 @@ def _require_no_scenario(directory: Path, deletion: Deletion) -> None:
         )
 
 
-def _require_no_fallback(directory: Path, command: CommandLine) -> None:
-    """Refuse the default cluster if the user probably means that of a project, whose file the
-    command does not use. That happens in a subdirectory of the project."""
-    cluster = command.cluster
-    missed = command.missed_cluster
-    if missed is None or missed.name == cluster or command.confirm:
-        return
-    if not is_free_for_new_cluster(directory):
-        raise missed.refusal(cluster)
-
-
-def _require_own_project(directory: Path, command: CommandLine) -> None:
+def require_own_project(directory: Path, command: CommandLine) -> None:
     """Refuse the cluster of another project, unless the user has named it.
 
     A command reaches such a cluster easily: `eval "$(kcluster env)"` chooses a cluster for the
     whole shell, and all projects whose file names no cluster share the default one."""
     cluster = command.cluster
-    is_named = command.is_typed or command.confirm or command.project_cluster == cluster
+    is_named = command.is_typed or cluster in (command.confirm, command.project_cluster)
     if is_named or not command.other_projects or is_ephemeral_cluster(directory):
         return
     files = " and ".join(command.other_projects)

@@ -11,7 +11,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"reflect"
 	"strings"
 	"sync"
@@ -222,7 +221,7 @@ func attach() (*process, error) {
 		program = "kcluster"
 	}
 	p := &process{command: exec.Command(program, "up", "--ephemeral", "--attached")}
-	p.command.Dir, p.command.Stderr, p.command.WaitDelay = projectDirectory(), &p.stderr, time.Second
+	p.command.Stderr, p.command.WaitDelay = &p.stderr, time.Second
 	p.input, _ = p.command.StdinPipe()
 	output, _ := p.command.StdoutPipe()
 	if err := p.command.Start(); err != nil {
@@ -266,15 +265,4 @@ func (p *process) ask(words ...string) (string, error) {
 func (p *process) end() string {
 	_, _ = p.input.Close(), p.command.Wait()
 	return fmt.Sprintf("%v\n%s", p.command.ProcessState, &p.stderr)
-}
-
-// projectDirectory returns the nearest directory upwards that has a kcluster.toml, or "".
-func projectDirectory() string {
-	here, _ := os.Getwd()
-	for last := ""; here != last; last, here = here, filepath.Dir(here) {
-		if _, err := os.Stat(filepath.Join(here, "kcluster.toml")); err == nil {
-			return here
-		}
-	}
-	return ""
 }

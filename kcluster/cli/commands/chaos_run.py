@@ -74,7 +74,7 @@ def run(
     Nothing may reset the cluster during the run, so tests cannot use the fixture `kcluster` of
     pytest. Such a test calls Cluster.chaos instead.
 
-    A new cluster gets the brokers, topics, records and schemas of ./kcluster.toml, but not its
+    A new cluster gets the brokers, topics, records and schemas of kcluster.toml, but not its
     users, ACLs and quotas.
 
     With --duration, a program that still runs at the end gets SIGTERM, as do its descendants, and

@@ -8,7 +8,7 @@ from pathlib import Path
 import typer
 
 from kcluster.basics import clock
-from kcluster.basics.command_hints import nearest_project_file, runnable
+from kcluster.basics.command_hints import runnable
 from kcluster.basics.entry_names import Entry
 from kcluster.basics.process_ids import SUPERVISOR, process_name
 from kcluster.cli.framework import output, project_guard
@@ -263,9 +263,6 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
         except UsageError as damaged:
             problems.append(damaged)
     no_clusters = f"no clusters; start one with {runnable('kcluster up')}"
-    project_file = nearest_project_file()
-    if project_file is not None and project_file.parent != Path.cwd():
-        no_clusters = f"no clusters; start the cluster of this project in {project_file.parent}"
     table = Table(columns, cells, numbers=["BROKERS"], if_empty=no_clusters)
     display(output_format, table, clusters=local, saved=saved)
     for problem in problems:

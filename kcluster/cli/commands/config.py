@@ -4,11 +4,18 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import typer
 
-from kcluster.basics.command_hints import PROJECT_TABLES, runnable, without_password
+from kcluster.basics.command_hints import (
+    PROJECT_FILE,
+    PROJECT_TABLES,
+    nearest_project_file,
+    runnable,
+    without_password,
+)
 from kcluster.basics.limits import DEFAULT_BROKERS
 from kcluster.cli.framework import (
     command_loader,
@@ -39,7 +46,7 @@ The value of an option is taken from the first of these places that has one:
 \b
     1. the command line
     2. the environment: KCLUSTER_<COMMAND>_<OPTION>, or KCLUSTER_CLUSTER for all commands
-    3. kcluster.toml in the working directory
+    3. the nearest kcluster.toml, in the working directory or above it
     4. your own config.toml; kcluster config path shows where it is
 
 Both files look like this:
@@ -81,7 +88,8 @@ def show(output_format: OutputFormat = Format.TABLE) -> None:
     \b
     kcluster config show
     """
-    has_project = option_defaults.PROJECT_FILE.is_file() and _check_project_file()
+    file = nearest_project_file()
+    has_project = file is not None and _check_project_file(file)
     values = sorted(map(_without_password, _configured_values()))
     rows = [{"key": key, "value": value, "from": source} for key, value, source in values]
     cells = [[key, _format_value(value), source] for key, value, source in values]
@@ -92,14 +100,14 @@ def show(output_format: OutputFormat = Format.TABLE) -> None:
     display(output_format, table if values or not has_project else None, values=rows)
 
 
-def _check_project_file() -> bool:
+def _check_project_file(file: Path) -> bool:
     """Validate kcluster.toml as a reset would, and return whether it describes cluster content.
 
     The number of brokers is a guess unless the cluster exists or the file sets the number.
     """
     from kcluster.cluster.spec import ClusterSpec
 
-    options = option_defaults.values_in_file(option_defaults.PROJECT_FILE, "up")
+    options = option_defaults.values_in_file(file, "up")
     brokers = options.get("brokers", "")
     spec = ClusterSpec(
         name=options.get("cluster", DEFAULT_CLUSTER),
@@ -109,7 +117,7 @@ def _check_project_file() -> bool:
     )
     assert spec.content is not None
     if described := str(project := spec.content.projects[-1]):
-        output.note(f"{option_defaults.PROJECT_FILE} describes {described}")
+        output.note(f"{file} describes {described}")
     most = max((table.replicas or 0 for table in project.topics.values()), default=0)
     if most > DEFAULT_BROKERS and spec.is_new and not spec.brokers:
         output.warning(f"a topic has {most} replicas, so the cluster needs --brokers {most}")
@@ -135,7 +143,7 @@ def path(output_format: OutputFormat = Format.TABLE) -> None:
     """
     rows = []
     for owner, file in (
-        ("project", option_defaults.PROJECT_FILE),
+        ("project", nearest_project_file() or Path(PROJECT_FILE)),
         ("user", option_defaults.user_config_file()),
     ):
         state = "read" if file.is_file() else "not there"

@@ -7,8 +7,9 @@ from pathlib import Path
 
 import typer
 
+from kcluster.basics.command_hints import nearest_project_file
 from kcluster.basics.wording import duration_text
-from kcluster.cli.framework import option_defaults, output, project_guard
+from kcluster.cli.framework import output, project_guard
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
@@ -42,9 +43,9 @@ def reset(
     All faults end, and all brokers run again. Topics, groups, schemas, users, ACLs, quotas and
     changed configs are deleted. Then the cluster gets again what it was given at its start, by
     kcluster.toml, --topic and --schemas. The command names the files, and checks them first.
-    ./kcluster.toml is among them if it was written for this cluster after its start. The addresses,
-    the clock and the passwords of the file's users stay as they are. A change of the table
-    [brokers] needs a new start.
+    The nearest kcluster.toml is among them if it was written for this cluster after its start. The
+    addresses, the clock and the passwords of the file's users stay as they are. A change of the
+    table [brokers] needs a new start.
 
     Stop your consumers first: one that stays running keeps its position in a deleted topic. The
     command warns of such a consumer, and still exits with 0. `kcluster repair` keeps the topics,
@@ -76,14 +77,17 @@ def reset(
 
 
 def _project_file_to_apply(cluster: str, *, is_named: bool) -> Path | None:
-    """Return ./kcluster.toml if it is meant for this cluster and is newer than its start.
+    """Return the project's file if it is meant for this cluster and is newer than its start.
 
     `is_named` says whether the command line has chosen the cluster.
     """
-    file = option_defaults.PROJECT_FILE.absolute()
+    file = nearest_project_file()
+    if file is None:
+        return None
+    file = file.absolute()
     directory = cluster_directory(cluster)
     applied = filter(Path.is_file, ClusterOrigin.load(directory).project_files)
-    if not file.is_file() or any(map(file.samefile, applied)):
+    if any(map(file.samefile, applied)):
         return None
     cluster_name = cluster_named_in(file) or (DEFAULT_CLUSTER if is_named else cluster)
     if (

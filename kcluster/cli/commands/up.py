@@ -148,7 +148,7 @@ def up(
     ),
     file: Path | None = option(
         "-f, --file FILE",
-        "Read options from this file instead of ./kcluster.toml; see kcluster config --help.",
+        "Read options from this file instead of kcluster.toml; see kcluster config --help.",
         is_eager=True,
         callback=option_defaults.use_config_file,
     ),

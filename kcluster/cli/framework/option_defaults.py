@@ -2,7 +2,7 @@
 
 The first place that has a value wins:
 
-    command line > KCLUSTER_* variables > ./kcluster.toml > the user's config.toml > default
+    command line > KCLUSTER_* variables > kcluster.toml > the user's config.toml > default
 
 `option_precedence` applies this order to the options that together choose a cluster.
 
@@ -19,8 +19,7 @@ A config file looks like this:
 The tables that describe a cluster, such as [topics.orders], are read by `cluster/project/`.
 
 Click reads both: the values of files become its default map, and each option gets the name of its
-environment variable. Without config files this costs two system calls; the TOML parser is only
-imported when a file exists.
+environment variable. The TOML parser is only imported when a file exists.
 """
 
 from __future__ import annotations
@@ -31,14 +30,18 @@ import sys
 from pathlib import Path
 from typing import Any, NoReturn
 
-from kcluster.basics import command_hints
-from kcluster.basics.command_hints import COMMANDS, PROJECT_TABLES, SYNONYMS
+from kcluster.basics.command_hints import (
+    COMMANDS,
+    PROJECT_FILE,
+    PROJECT_TABLES,
+    SYNONYMS,
+    nearest_project_file,
+)
 from kcluster.basics.wording import similar_names
 from kcluster.cli.framework import parameters
 from kcluster.errors import InvalidInput
 from kcluster.text_formats.toml_keys import flatten_table, locate_key, value_as_option_text
 
-PROJECT_FILE = Path(command_hints.PROJECT_FILE)
 ENVIRONMENT = "KCLUSTER"
 """Prefix of environment variables, such as KCLUSTER_UP_BROKERS."""
 OPTIONS = "options"
@@ -73,8 +76,8 @@ def user_config_file() -> Path:
 
 def existing_config_files(*, without_project: bool = False) -> list[Path]:
     """Return the config files that exist. Later ones override earlier ones."""
-    config_files = [user_config_file()] if without_project else [user_config_file(), PROJECT_FILE]
-    return [file for file in config_files if file.is_file()]
+    config_files = [user_config_file(), None if without_project else nearest_project_file()]
+    return [file for file in config_files if file is not None and file.is_file()]
 
 
 def read_values(config_files: list[Path]) -> Values:
@@ -202,17 +205,33 @@ def _to_option_value(param: Any, path: Keys, value: Any, file: Path) -> Any:
     else:
         try:
             several = value if param.multiple else [value]
-            for item in several:
-                parameters.parser_of(param).parse_value(value_as_option_text(item))
-            return (
-                [value_as_option_text(item) for item in several]
-                if param.multiple
-                else value_as_option_text(value)
-            )
+            texts = [with_project_path(param, value_as_option_text(item), file) for item in several]
+            for text in texts:
+                parameters.parser_of(param).parse_value(text)
+            return texts if param.multiple else texts[0]
         except parameters.ClickException as error:
             why = error.message
     what = f"{locate_key(file, path)}: {'.'.join(path)} = {value_as_option_text(value)}"
     raise InvalidInput(what, why, "kcluster config path") from None
+
+
+def with_project_path(param: Any, text: str, file: Path) -> str:
+    """Return the value `text` that `file` has for an option. A relative path in the project's file
+    is relative to that file, so it is adapted to the working directory."""
+    prefix = ""
+    path = text
+    if param.metavar == "TOPIC=FILE" and "=" in text:
+        topic, _, path = text.partition("=")
+        prefix = f"{topic}="
+    is_path = (
+        param.metavar in ("FILE", "TOPIC=FILE")
+        or parameters.parser_of(param).declaration.kind is Path
+        or (param.metavar == "SUBJECT|FILE" and os.path.isfile(file.parent / path))  # noqa: PTH113 - never raises
+    )
+    is_relative = path not in ("", "-") and not path.startswith("~")
+    if is_path and is_relative and file.is_absolute() and file == nearest_project_file():
+        return f"{prefix}{file.parent / path}"
+    return text
 
 
 def _raise_unknown_key(keys: Keys, index: int, file: Path, known_keys: list[str]) -> NoReturn:
@@ -255,7 +274,7 @@ def bind_options_to_env(root: Any) -> None:
 
 
 def use_config_file(context: Any, file: Path | None) -> Path | None:
-    """Callback of `up --file`: use this file instead of ./kcluster.toml.
+    """Callback of `up --file`: use this file instead of the nearest kcluster.toml.
 
     Click calls it before it reads the other options.
     """

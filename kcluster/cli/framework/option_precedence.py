@@ -118,8 +118,7 @@ def overridden_params(command: str, context: Any, typed: Mapping[str, Any]) -> s
 
 def note_ignored_settings(context: Any) -> None:
     """Record which cluster the command line names, so that hints can repeat it. Then print a note
-    about a project file, or values from config files and variables, that the command does not
-    use."""
+    about values from config files and variables that the command does not use."""
     target: tuple[str, ...] = ()
     for option, name in (("-c", "cluster"), ("-b", "bootstrap")):
         if value_source(context, name) == TYPED:
@@ -127,15 +126,6 @@ def note_ignored_settings(context: Any) -> None:
     command_hints.remember_cluster_option(
         target, has_file=value_source(context, "client_config") != "DEFAULT"
     )
-    # Only commands that start a cluster have --like-kafka.
-    reads_file = "like_kafka" in context.params or value_source(context, "cluster") == "DEFAULT"
-    # A reset names the files that it applies, and the parent's may be one of them.
-    has_own_file = context.info_name == "up" and context.params["file"]
-    has_other = target or has_own_file or context.command_path == "kcluster reset"
-    if reads_file and not has_other:
-        note = command_hints.unused_project_file_note()
-        if note:
-            output.note(note)
     project_guard.note_overridden_cluster(context)
     if unused := context.meta.get(_NOTES):
         output.note(f"these settings do not apply to this command line: {', '.join(unused)}")
@@ -155,7 +145,8 @@ def _options_by_source(command: str, context: Any, typed: Mapping[str, Any]) -> 
         in_file = {}
         for key, value in option_defaults.values_in_file(file, command).items():
             if key in options:
-                in_file[options[key].name] = SourcedValue(value, source, f"{key} in {file}")
+                text = option_defaults.with_project_path(options[key], value, file)
+                in_file[options[key].name] = SourcedValue(text, source, f"{key} in {file}")
         places.append(in_file)
     return ChainMap(*places)
 

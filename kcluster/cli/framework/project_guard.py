@@ -5,9 +5,7 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
-import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -16,17 +14,9 @@ from kcluster.basics.paths import is_same_directory
 from kcluster.cli.framework import option_defaults, output
 from kcluster.cli.framework.parameters import TYPED, value_source
 from kcluster.cli.framework.traits import traits_of
-from kcluster.errors import UsageError
 
 if TYPE_CHECKING:
-    from kcluster.supervisor_client.deletion import (
-        CommandLine,
-        Deletion,
-        DeletionPermit,
-        ProjectCluster,
-    )
-
-_CLUSTER_LINE = re.compile(r"""^[^\S\n]*["']?cluster["']?\s*=\s*+\W?([\w.-]+)""", re.MULTILINE)
+    from kcluster.supervisor_client.deletion import CommandLine, Deletion, DeletionPermit
 
 
 def note_overridden_cluster(context: Any) -> None:
@@ -62,7 +52,6 @@ def describe_command_line(context: Any, cluster: str, directory: Path) -> Comman
         cluster=cluster,
         is_typed=value_source(context, "cluster") == TYPED,
         project_cluster=_cluster_in_project_file(context),
-        missed_cluster=missed_cluster(context),
         other_projects=other_projects,
         confirm=context.params.get("confirm"),
         ask=output.ask_yes_no,
@@ -78,54 +67,38 @@ def permit_for_command(context: Any, deletion: Deletion, directory: Path) -> Del
     return permit_deletion(directory, deletion, command)
 
 
-def _project_file(context: Any) -> Path:
-    """Return the project's file that the command reads. It need not exist."""
-    named_file = context.params["file"] if context.info_name == "up" else None
-    return Path(named_file or option_defaults.PROJECT_FILE)
+def refuse_leftover_variable(context: Any) -> None:
+    """Raise UsageError if KCLUSTER_CLUSTER has chosen the cluster in which the command is about to
+    delete something, and another project has filled that cluster."""
+    cluster = context.params.get("cluster")
+    is_from_variable = value_source(context, "cluster") == "ENVIRONMENT"
+    if not cluster or not is_from_variable or cluster == os.environ.get(CHOSEN_CLUSTER_VARIABLE):
+        return
+    from kcluster.supervisor_client.deletion import require_own_project
+    from kcluster.supervisor_client.directories import cluster_directory
+
+    directory = cluster_directory(cluster)
+    require_own_project(directory, describe_command_line(context, cluster, directory))
+
+
+def _named_file(context: Any) -> Path | None:
+    """Return the file of `up --file`."""
+    file: Path | None = context.params["file"] if context.info_name == "up" else None
+    return file
+
+
+def _project_file(context: Any) -> Path | None:
+    """Return the project's file that the command reads."""
+    return _named_file(context) or nearest_project_file()
 
 
 def _cluster_in_project_file(context: Any) -> str | None:
     """Return the name of the cluster that the project's file has for this command."""
     file = _project_file(context)
-    if not file.is_file():
+    if file is None or not file.is_file():
         return None
     _, _, command = context.command_path.partition(" ")
     return option_defaults.values_in_file(file, command).get(option_defaults.CLUSTER)
-
-
-def missed_cluster(context: Any) -> ProjectCluster | None:
-    """Return the cluster that the nearest project's file names, unless an option or a variable has
-    chosen the cluster of the command. The user's config file only gives another default."""
-    from kcluster.supervisor_client.deletion import ProjectCluster
-
-    is_chosen = (
-        value_source(context, "cluster") in (TYPED, "ENVIRONMENT")
-        or value_source(context, "dir") == TYPED
-        or _project_file(context) != option_defaults.PROJECT_FILE
-    )
-    file = None if is_chosen else nearest_project_file()
-    name = file and _cluster_in_unused_file(file, context)
-    return ProjectCluster(name, file) if file and name else None
-
-
-def _cluster_in_unused_file(file: Path, context: Any) -> str | None:
-    """Return the cluster that a file names for this command, or else for `up`. A mistake in another
-    line of the file does not hide the name."""
-    _, _, command = context.command_path.partition(" ")
-    try:
-        values = option_defaults.values_in_file(file, "up")
-        values |= option_defaults.values_in_file(file, command)
-    except UsageError:
-        from kcluster.basics import user_files
-        from kcluster.basics.text_decoding import decode_text
-
-        with contextlib.suppress(OSError):
-            start = user_files.read_start(file, user_files.TOML.bytes_max)
-            text = decode_text(start, str(file), is_strict=False)
-            if match := _CLUSTER_LINE.search(text):
-                return match[1]
-        return None
-    return values.get(option_defaults.CLUSTER)
 
 
 def _is_of_this_project(context: Any, file: Path, applied_in: str) -> bool:
@@ -135,12 +108,8 @@ def _is_of_this_project(context: Any, file: Path, applied_in: str) -> bool:
     have named the file with --file.
     """
     own_file = _project_file(context)
-    if own_file != option_defaults.PROJECT_FILE:
-        return own_file.resolve() == file.resolve()
-    nearest = nearest_project_file()
-    if nearest is not None and nearest.resolve() == file.resolve():
-        # A repository below the file's directory is a project of its own.
-        upwards = (Path.cwd(), *Path.cwd().parents)
-        between = upwards[: upwards.index(nearest.parent)]
-        return not any((directory / ".git").exists() for directory in between)
-    return bool(applied_in) and is_same_directory(Path(applied_in), Path())
+    if own_file is not None and own_file.resolve() == file.resolve():
+        return True
+    if _named_file(context) is not None or not applied_in:
+        return False
+    return is_same_directory(Path(applied_in), Path())

@@ -36,7 +36,7 @@ class CommandTraits(NamedTuple):
     never suggested for a misspelling."""
     deletes_records: bool = False
     """Whether the command deletes records or committed offsets without a `DeletionPermit`, so that
-    `cluster_guard` has to protect the default cluster from it."""
+    `cluster_guard` has to protect the clusters of other projects from it."""
     question: Callable[..., str] | None = None
     """Makes the question that the user has to confirm for a cluster with a saved name. It gets the
     command's parameters as keyword arguments, and returns "" if they delete nothing. A command with

@@ -11,6 +11,7 @@ from typing import Final
 import msgspec
 
 from kcluster.basics.clock import wall_ms
+from kcluster.basics.command_hints import variables_for_cluster
 from kcluster.basics.interpreter import child_environment, python_command
 from kcluster.cluster.operations.repair import repair
 from kcluster.cluster.process_connections import ProcessConnections
@@ -250,7 +251,7 @@ class StepRunner:
         """Run a command of kcluster, and return its error."""
         process = subprocess.Popen(
             python_command("kcluster.cli.scenario_step", *words),
-            env={**child_environment(), "KCLUSTER_CLUSTER": self._cluster},
+            env=child_environment() | variables_for_cluster(self._cluster),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,

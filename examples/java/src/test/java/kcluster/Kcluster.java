@@ -192,13 +192,9 @@ public final class Kcluster implements Serializable {
 
         Attached() {
             var program = System.getenv().getOrDefault("KCLUSTER_BIN", "");
-            var directory = new File("").getAbsoluteFile();
-            while (directory != null && !new File(directory, "kcluster.toml").exists()) {
-                directory = directory.getParentFile();
-            }
             try {
                 var words = List.of(program.isEmpty() ? "kcluster" : program, "up", "--ephemeral", "--attached");
-                process = new ProcessBuilder(words).directory(directory).start();
+                process = new ProcessBuilder(words).start();
             } catch (IOException error) {
                 throw new IllegalStateException(error.getMessage() + "\n" + INSTALL_HINT);
             }
