@@ -65,6 +65,15 @@ def no_garbage_collection() -> Iterator[None]:
     gc.enable()
 
 
+@pytest.fixture(scope="session", autouse=True)
+def _no_project_above_the_tests(tmp_path_factory: pytest.TempPathFactory) -> None:
+    """End the search for kcluster.toml at the directory that has all temporary directories.
+
+    The marker is an empty file, because `go build` would run git for a directory of that name.
+    """
+    (tmp_path_factory.getbasetemp() / ".git").touch()
+
+
 @pytest.fixture(scope="session")
 def live_home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """Give the clusters of this test run a home directory apart from the user's clusters.

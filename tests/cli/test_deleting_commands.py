@@ -11,7 +11,7 @@ import pytest
 
 from kcluster.cli import main
 from kcluster.cli.commands import reset, up
-from kcluster.cli.framework import option_defaults, supervisor_prestart
+from kcluster.cli.framework import supervisor_prestart
 from kcluster.cluster import Cluster
 from kcluster.cluster.project.start_options import ClusterOrigin
 from kcluster.core.metadata.image import ClusterImage
@@ -209,67 +209,11 @@ def test_the_cluster_of_another_project_is_deleted_if_its_name_is_given(
     assert start.call_count == 2
 
 
-# --- the default cluster, below a project that names another one ----------------------------
-
-ONLY_DEFAULT = "cluster dev is only the default"
-
-
-@pytest.mark.parametrize(
-    "line", ["up --fresh", "purge", "reset", "snapshot restore one", "snapshot rm one"]
-)
-@pytest.mark.parametrize(
-    "text", ['cluster = "shop"', '[up]\ncluster = "shop"', 'cluster = "shop"\n[mistake']
-)
-def test_no_command_deletes_the_default_cluster_below_a_project_that_names_another(
-    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, line: str, text: str
-) -> None:
-    dev = stopped_cluster()
-    file = write_file(tmp_path / "shop" / "kcluster.toml", text)
-    answer(monkeypatch, "y\n")
-    error = run(line, "shop/src")
-    assert ONLY_DEFAULT in error
-    assert f"{file} names cluster shop" in error
-    assert has_records(dev)
-
-
-def test_a_name_in_the_users_config_file_is_only_a_default_too(run: Run, tmp_path: Path) -> None:
-    dev = stopped_cluster()
-    write_file(option_defaults.user_config_file(), 'cluster = "dev"')
-    write_file(tmp_path / "kcluster.toml", 'cluster = "shop"')
-    assert ONLY_DEFAULT in run("up --fresh", "src")
-    assert has_records(dev)
-
-
-def test_purge_keeps_the_default_cluster_if_the_file_names_another_only_for_up(
+def test_below_a_project_a_command_deletes_the_cluster_of_that_project(
     run: Run, tmp_path: Path
 ) -> None:
-    stopped_cluster()
-    write_file(tmp_path / "kcluster.toml", '[up]\ncluster = "shop"')
-    assert ONLY_DEFAULT in run("purge")
-
-
-@pytest.mark.parametrize("content", [b"", b'cluster = "dev"', b"[mistake", b"\xff\0", b"up = 1"])
-def test_a_file_that_names_no_other_cluster_does_not_stop_a_deletion_below_it(
-    run: Run, tmp_path: Path, start: Mock, content: bytes
-) -> None:
-    stopped_cluster()
-    (tmp_path / "kcluster.toml").write_bytes(content)
-    run("up --fresh", "src")
-    start.assert_called_once()
-
-
-def test_below_a_project_a_cluster_is_deleted_if_the_user_has_chosen_it(
-    run: Run, tmp_path: Path, start: Mock, monkeypatch: pytest.MonkeyPatch
-) -> None:
+    dev = stopped_cluster("dev")
+    shop = stopped_cluster("shop")
     write_file(tmp_path / "kcluster.toml", 'cluster = "shop"')
-    write_file(tmp_path / "src" / "other.toml")
-    run("up --fresh", "src")  # There is nothing to delete yet.
-    dev = stopped_cluster("dev", tmp_path / "data")
-    for line in ("up", "up --fresh -c dev", "up --fresh -f other.toml", "up --fresh --dir ../data"):
-        run(line, "src")
-    with monkeypatch.context() as patch:
-        patch.setenv("KCLUSTER_CLUSTER", "dev")
-        run("up --fresh", "src")
-    assert start.call_count == 6
-    run("purge --confirm dev", "src")
-    assert not dev.exists()
+    run("purge --confirm shop", "src")
+    assert (has_records(dev), shop.exists()) == (True, False)

@@ -17,7 +17,6 @@ from kcluster.cluster.faults import Faults
 from kcluster.cluster.process_control import KillOptions
 from kcluster.cluster.process_lookup import RoleSelector
 from kcluster.cluster.spec import ClusterSpec
-from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.directories import list_recorded_clusters
 from kcluster.supervisor_client.find import recorded_cluster
 from tests.cluster.test_shared_projects import (
@@ -193,19 +192,6 @@ def test_a_fresh_start_deletes_nothing_if_the_file_does_not_fit() -> None:
     assert run(f"{UP} --fresh", file=f"{SEEDED}replicas = 2").returncode == 1
     assert (run(UP, file=SEEDED).returncode, values()) == (0, [b"a", b"b"])
     assert (run(RESET).returncode, values()) == (0, [b"a"])
-
-
-def test_the_file_of_a_parent_directory_is_named_and_not_used(monkeypatch, caplog) -> None:
-    Path("kcluster.toml").write_text('cluster = "elsewhere"\n[topics.orders]')
-    note = f"{Path.cwd()}/kcluster.toml is not used"
-    assert (note in run(UP, "below").stderr, partitions()) == (True, {})
-    monkeypatch.delenv("KCLUSTER_CLUSTER")
-    assert note in run("status", "below").stderr
-    assert note not in run(f"status -c {NAME}", "below").stderr
-    monkeypatch.chdir("below")
-    with pytest.raises(InvalidInput):
-        Cluster(config={"no.such.setting": 1})
-    assert note in caplog.text
 
 
 RENAMED = {

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import shutil
-from pathlib import Path
 from typing import get_args
 
 import pytest
@@ -15,7 +14,6 @@ from kcluster.supervisor_client.deletion import (
     CommandLine,
     Deletion,
     DeletionPermit,
-    ProjectCluster,
     permit_deletion,
 )
 from tests.support.processes.stopped_clusters import (
@@ -33,13 +31,11 @@ COMMAND = CommandLine(
     cluster="dev",
     is_typed=False,
     project_cluster=None,
-    missed_cluster=None,
     other_projects=[],
     confirm=None,
     ask=lambda question: False,
 )
 IN_OTHER_PROJECT = COMMAND._replace(other_projects=["/shop/kcluster.toml"])
-BELOW_PROJECT = COMMAND._replace(missed_cluster=ProjectCluster("shop", Path("/shop/kcluster.toml")))
 
 
 def permitted(directory, requester):
@@ -69,8 +65,6 @@ def permitted(directory, requester):
         (IN_OTHER_PROJECT._replace(project_cluster="dev"), UNCONFIRMED, ALL - {"purge"}),
         (IN_OTHER_PROJECT._replace(is_typed=True), UNCONFIRMED, ALL - {"purge"}),
         (IN_OTHER_PROJECT._replace(confirm="dev"), ALL, ALL),
-        (BELOW_PROJECT._replace(ask=lambda question: True), set(), set()),
-        (BELOW_PROJECT._replace(confirm="dev"), ALL, ALL),
     ],
 )
 def test_the_permit_depends_on_the_requester_and_the_cluster(requester, of_lasting, of_ephemeral):

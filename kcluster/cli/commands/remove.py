@@ -24,7 +24,7 @@ app = typer.Typer()
 
 
 @app.command(name="remove-broker")
-@traits(deletes=True)
+@traits(deletes=True, only_reads_with="dry_run")
 def remove(
     id: str = argument("ID", "Broker id."),
     cluster: ClusterName = DEFAULT_CLUSTER,

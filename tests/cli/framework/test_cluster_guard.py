@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from kcluster.cli import main
-from kcluster.cli.framework import command_loader, parameters, supervisor_prestart
+from kcluster.cli.framework import command_loader, option_defaults, parameters, supervisor_prestart
+from kcluster.cluster.project.start_options import ClusterOrigin
 from tests.support.processes.stopped_clusters import (
     own_directories,
-    running_cluster,
     stopped_cluster,
 )
 
@@ -20,7 +19,22 @@ __all__ = ["own_directories"]
 
 Capture = pytest.CaptureFixture[str]
 
-WARNING = "warning: this command uses the default cluster dev, although"
+REFUSAL = "cluster dev has another project's data; nothing was deleted"
+
+DELETING_LINES = [
+    "topic delete a",
+    "topic trim a --before end",
+    "topic cleanup a",
+    "group reset a --to start",
+    "group delete a --client-config without-address",
+    "transaction abort a --confirm a",
+    "schema delete a",
+    "clock advance 8d",
+    "remove-broker 1",
+    "user rm a",
+    "acl rm --topic a",
+    "quota unset --user a",
+]
 
 
 @pytest.fixture(autouse=True)
@@ -34,17 +48,14 @@ def _in_subdirectory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def dev() -> Iterator[None]:
-    workdir = running_cluster("dev")
-    yield
-    workdir.release()
-
-
-@pytest.fixture
-def shop() -> Iterator[None]:
-    workdir = running_cluster("shop")
-    yield
-    workdir.release()
+def leftover(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let the variable name the cluster `dev`, which the project `blog` has filled."""
+    blog = tmp_path / "blog"
+    blog.mkdir()
+    (blog / "kcluster.toml").touch()
+    origin = ClusterOrigin(applied_files={str(blog / "kcluster.toml"): str(blog)})
+    origin.save(stopped_cluster("dev"))
+    monkeypatch.setenv("KCLUSTER_CLUSTER", "dev")
 
 
 def run_guards(line: str) -> int:
@@ -56,86 +67,84 @@ def run_guards(line: str) -> int:
     return main.run(words, {words[0]: root})
 
 
-@pytest.mark.usefixtures("dev", "shop")
+@pytest.mark.usefixtures("leftover")
+@pytest.mark.parametrize("line", DELETING_LINES)
+def test_a_leftover_variable_deletes_nothing(line: str, capsys: Capture) -> None:
+    assert run_guards(line) == 1
+    error = capsys.readouterr().err
+    assert REFUSAL in error
+    assert "add -c shop for the cluster of this project, or -c dev to delete anyway" in error
+    assert run_guards(f"{line} -c shop") == 0
+    assert run_guards(f"{line} -c dev") == 0
+
+
+@pytest.mark.usefixtures("leftover")
 @pytest.mark.parametrize(
     "line",
     [
-        "topic delete a",
-        "group reset a --to start",
-        "group delete a --client-config without-address",
-    ],
-)
-def test_a_deletion_is_refused_while_both_clusters_run(line: str, capsys: Capture) -> None:
-    assert run_guards(f"{line} --yes") == 1
-    assert "cluster dev is only the default" in capsys.readouterr().err
-
-
-@pytest.mark.usefixtures("dev")
-@pytest.mark.parametrize("line", ["topic delete a", "consume a -g g", "copy --from other", "up"])
-def test_a_change_names_both_clusters(line: str, tmp_path: Path, capsys: Capture) -> None:
-    assert run_guards(f"{line} -q") == 0
-    assert f"{WARNING} {tmp_path}/kcluster.toml names cluster shop" in capsys.readouterr().err
-
-
-@pytest.mark.usefixtures("dev", "shop")
-@pytest.mark.parametrize(
-    "line",
-    [
-        "topic delete a -c dev",
-        "topic delete a -c shop",
         "topic delete a -b kafka.invalid:1",
         "topic delete a --client-config with-address",
         "schema delete a --registry http://registry.invalid",
         "group reset a --to start --dry-run",
+        "remove-broker 1 --dry-run",
+        "topic create a",
         "consume a",
-        "copy --to other",
-        "down --all",
-        "up --attached",
-        "chaos run split",
-        "ls",
     ],
 )
-def test_no_warning_unless_the_default_cluster_is_changed(line: str, capsys: Capture) -> None:
-    assert run_guards(f"{line} -q") == 0
-    assert capsys.readouterr().err == ""
-
-
-@pytest.mark.usefixtures("dev", "shop")
-@pytest.mark.parametrize("line", ["topic delete a", "topic delete a -b kafka.invalid:1"])
-def test_the_variable_gets_no_warning(
-    line: str, monkeypatch: pytest.MonkeyPatch, capsys: Capture
-) -> None:
-    monkeypatch.setenv("KCLUSTER_CLUSTER", "dev")
+def test_a_command_that_deletes_nothing_in_that_cluster_runs(line: str) -> None:
     assert run_guards(line) == 0
-    assert capsys.readouterr().err == ""
 
 
-@pytest.mark.usefixtures("dev")
-@pytest.mark.parametrize("text", ["", 'cluster = "dev"', 'cluster = "no name"', "[mistake"])
-def test_a_file_without_another_cluster_refuses_nothing(text: str, tmp_path: Path) -> None:
-    (tmp_path / "kcluster.toml").write_text(text)
+@pytest.mark.usefixtures("leftover")
+def test_the_variable_works_in_all_directories_of_its_project(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "blog/src").mkdir()
+    for directory in ("blog", "blog/src"):
+        monkeypatch.chdir(tmp_path / directory)
+        assert run_guards("topic delete a") == 0
+
+
+@pytest.mark.usefixtures("leftover")
+def test_a_variable_that_kcluster_has_set_is_not_left_over(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("KCLUSTER_CHOSEN_CLUSTER", "dev")
     assert run_guards("topic delete a") == 0
 
 
-def test_group_reset_mentions_the_unused_file(capsys: Capture) -> None:
-    run_guards("group reset a --to start --dry-run")
-    assert "kcluster.toml is not used" in capsys.readouterr().err
+def test_the_variable_works_for_a_cluster_of_no_project(monkeypatch: pytest.MonkeyPatch) -> None:
+    stopped_cluster("dev")
+    monkeypatch.setenv("KCLUSTER_CLUSTER", "dev")
+    assert run_guards("topic delete a") == 0
 
 
-@pytest.mark.parametrize("line", ["status", "topic delete a", "copy --to other", "ls"])
-def test_the_hint_is_to_start_the_projects_cluster(
-    line: str, tmp_path: Path, capsys: Capture
+def test_a_subdirectory_uses_the_cluster_of_its_project(capsys: Capture) -> None:
+    assert main.run(["status"]) == 3
+    assert "cluster shop" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("command", "key", "value", "expected"),
+    [
+        ("up", "dir", "data", "{}/data"),
+        ("up", "dir", "/data", "/data"),
+        ("up", "dir", "~/data", "~/data"),
+        ("up", "host", "localhost", "localhost"),
+        ("consume", "client-config", "a.properties", "{}/a.properties"),
+        ("reassign", "file", "-", "-"),
+        ("produce", "schema", "orders-value", "orders-value"),
+        ("produce", "schema", "order.avsc", "{}/order.avsc"),
+        ("test-app", "input", ["in=a.txt"], "in={}/a.txt"),
+    ],
+)
+def test_the_path_of_an_option_is_relative_to_the_projects_file(
+    command: str, key: str, value: object, expected: str, tmp_path: Path
 ) -> None:
-    main.run(line.split())
-    hint = capsys.readouterr().err.splitlines()[-1]
-    assert "start " in hint
-    assert f" in {tmp_path}" in hint
-
-
-@pytest.mark.usefixtures("shop")
-def test_the_hint_names_the_projects_cluster_if_that_is_running(capsys: Capture) -> None:
-    assert main.run(["topic", "delete", "a"]) == 3
-    assert "try: add -c shop" in capsys.readouterr().err
+    (tmp_path / "order.avsc").touch()
+    (tmp_path / "kcluster.toml").write_text(f"[{command}]\n{key} = {value!r}")
+    values = option_defaults.read_values(option_defaults.existing_config_files())
+    root = command_loader.load_commands(command)
+    [found] = option_defaults.default_map(root, command, values)[command].values()
+    assert "".join(found) == expected.format(tmp_path)
 
 
 def test_a_typed_name_that_an_address_overrides_gets_a_warning(capsys: Capture) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.compat.clients import examples, install
+from tests.support import project_places
 from tests.support.pages import DOCS, blocks
 
 pytestmark = [
@@ -18,6 +19,13 @@ pytestmark = [
 
 GO_TEST = ("go", "test", "-trimpath", "-count=1", "-v")
 """With -trimpath, all copies of the example share Go's cache of builds."""
+
+PRINT_TOPICS = """package kcluster
+
+import "testing"
+
+func TestTopics(t *testing.T) { t.Log(Start(t).Run("topic", "ls")) }
+"""
 
 
 def checks(name: str) -> list[str]:
@@ -73,6 +81,15 @@ def test_a_failed_command_ends_its_test_with_the_error_and_the_report(folder: Pa
     assert "broker 9" in text.partition("exit code 4")[2]
     assert "kcluster.go" not in text  # Each message names a line of the test.
     assert "the test goes on" not in text
+
+
+def test_the_nearest_toml_file_is_used(tmp_path: Path) -> None:
+    install.need("go")
+    package = examples.copy("go", tmp_path) / "kcluster"
+    (package / "topics_test.go").write_text(PRINT_TOPICS)
+    examples.check_passes(["go", "test", "-trimpath", "-c", "-o", "topics"], package)
+    command = [str(package / "topics"), "-test.v"]
+    project_places.check_each_place(tmp_path, lambda place: examples.check_passes(command, place))
 
 
 def test_a_missing_command_gives_the_hint(folder: Path) -> None:

@@ -16,6 +16,7 @@ import pytest
 from tests.compat.clients import examples, install
 from tests.compat.clients.releases import Release
 from tests.compat.java.tools import pom
+from tests.support import project_places
 
 pytestmark = [
     pytest.mark.compat(target="clients"),
@@ -62,6 +63,15 @@ class ShopTest {
         assertEquals(cluster.bootstrap(), ADDRESS);
         assertEquals(1, ADDRESS.split(",").length);
         cluster.run("topic", "create", "orders");
+    }
+}
+"""
+PRINT_TOPICS = """
+@kcluster.Kcluster.Enabled
+class TopicsTest {
+    @org.junit.jupiter.api.Test
+    void printsTopics(kcluster.Kcluster cluster) {
+        System.out.println(cluster.run("topic", "ls"));
     }
 }
 """
@@ -216,6 +226,14 @@ def test_a_project_for_java_11_passes_with_the_properties_of_the_guide(
     assert "Tests run: 1, Failures: 0" in examples.check_passes([*MAVEN, "test"], tmp_path)
     major_version = (tmp_path / "target/classes/Shop.class").read_bytes()[7]
     assert major_version == 55  # This is Java 11 (The Java Virtual Machine Specification, 4.1).
+
+
+def test_the_nearest_toml_file_is_used(classes: str, tmp_path: Path) -> None:
+    write_source(tmp_path / "TopicsTest.java", PRINT_TOPICS)
+    install.run(["javac", "-cp", classes, "TopicsTest.java"], tmp_path)
+    path = f"{classes}{os.pathsep}{tmp_path}"
+    command = ["java", "-cp", path, LAUNCHER, "--select-class=TopicsTest"]
+    project_places.check_each_place(tmp_path, lambda place: examples.check_passes(command, place))
 
 
 def test_two_modules_share_one_copy_of_the_extension(tmp_path: Path) -> None:

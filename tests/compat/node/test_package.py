@@ -12,6 +12,7 @@ import pytest
 
 from tests.compat.clients import examples, install
 from tests.compat.clients.releases import Release
+from tests.support import project_places
 
 pytestmark = [
     pytest.mark.compat(target="node"),
@@ -27,6 +28,10 @@ JEST = ("npx", "jest", "--no-cache", "--detectOpenHandles", "--verbose")
 NPM_INSTALL = ("npm", "install", "--save-dev", "--offline", "--no-audit", "--no-fund")
 REQUIRE = 'const kcluster = require("kcluster");'
 IMPORT = 'import * as kcluster from "kcluster";'
+PRINT_TOPICS = """test("topics", async (t) => {
+  console.log(await (await kcluster.start(t)).run("topic", "ls"));
+});
+"""
 
 
 def guide_file(name: str) -> str:
@@ -83,6 +88,36 @@ def test_the_guide_leads_from_an_empty_folder_to_a_passing_test(tmp_path: Path) 
 def test_the_example_passes_in_jest(shop: Path) -> None:
     (shop / "shop.test.js").write_text(guide_file("shop.test.js"))
     check_jest_passes(shop, 1)
+
+
+def test_the_nearest_toml_file_is_used(tmp_path: Path) -> None:
+    install.need("node")
+    file = tmp_path / "topics.test.mjs"
+    shutil.copy(PACKAGE / "kcluster.mjs", tmp_path)
+    imports = 'import { test } from "node:test";\nimport * as kcluster from "./kcluster.mjs";'
+    file.write_text(f"{imports}\n{PRINT_TOPICS}")
+    command = ["node", "--test", str(file)]
+    project_places.check_each_place(tmp_path, lambda place: examples.check_passes(command, place))
+
+
+@pytest.mark.parametrize("jest", JESTS)
+@pytest.mark.parametrize("has_own_root", [True, False], ids=["root-dir", "package-json"])
+def test_a_project_of_jest_uses_the_toml_file_of_its_package(
+    tmp_path: Path, jest: str, has_own_root: bool
+) -> None:
+    folder = project(tmp_path, "folder", jest=jest)
+    project_places.write_projects(folder)
+    depot = folder / "shop/depot"
+    test = PRINT_TOPICS.replace("(t)", "()")
+    (depot / "src/topics.test.js").write_text(f"{REQUIRE}\n{test}")
+    settings = {"testEnvironment": "kcluster/jest"}
+    if has_own_root:
+        settings["rootDir"] = str(depot)
+    else:
+        (depot / "package.json").write_text("{}")
+    config = json.dumps({"projects": [settings], "testTimeout": 60000})
+    (folder / "jest.config.js").write_text(f"module.exports = {config};")
+    assert project_places.topics_in(examples.check_passes(JEST, folder)) == {"topic-of-depot"}
 
 
 def test_the_example_passes_in_ts_jest(shop: Path) -> None:

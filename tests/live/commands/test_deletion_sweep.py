@@ -25,6 +25,8 @@ def _namespaces() -> None:
 
 def check_outcomes(setting: str, outcomes: dict[str, Outcome]) -> None:
     allowed = dict(cases.TOLD_TO_DELETE)
+    if not SETTINGS[setting].has_variables:
+        allowed |= cases.TOLD_TO_DELETE_WITHOUT_VARIABLE
     if SETTINGS[setting].has_file:
         allowed |= cases.TOLD_TO_DELETE_IN_OWN_PROJECT
     problems = []
@@ -59,4 +61,5 @@ def test_commands_that_delete_need_the_name_of_another_projects_cluster(tmp_path
 def test_nothing_is_deleted_that_was_not_named(setting: str, tmp_path: Path) -> None:
     lines = [*cases.cases_of_tests(), *cases.cases_of_commands(only_deleting=False)]
     assert set(lines) >= cases.TOLD_TO_DELETE.keys() | cases.TOLD_TO_DELETE_IN_OWN_PROJECT.keys()
+    assert set(lines) >= cases.TOLD_TO_DELETE_WITHOUT_VARIABLE.keys()
     check_outcomes(setting, sweep(setting, lines, tmp_path))

@@ -58,8 +58,6 @@ ARGUMENTS = {
 """The arguments of the commands whose example only reads, takes long, or needs another cluster."""
 
 LOSES_DATA = {"topic delete", "topic trim", "group delete", "group reset", "clock advance"}
-REFUSED_BESIDE_SHOP = LOSES_DATA | {"topic cleanup", "transaction abort"}
-ALWAYS_REFUSED = {"purge", "reset", "snapshot restore", "snapshot rm"}
 
 
 def changing_lines() -> dict[str, list[str]]:
@@ -132,16 +130,13 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 
 def check_command(command: str, words: list[str], directory: Path, running: list[str]) -> None:
-    is_below = directory.name == "src"
-    target = "dev" if is_below else "shop"
+    target = "shop"
     before = {name: read_contents(name) for name in running}
     with contextlib.chdir(directory):
         result = kcluster(*words, "-q")
     print(shlex.join(words), "exits with", result.returncode, result.stderr)
 
-    refused = ALWAYS_REFUSED | (REFUSED_BESIDE_SHOP if "shop" in running else set())
-    is_refused = is_below and "dev" in running and command in refused
-    is_changed = target in running and not is_refused
+    is_changed = target in running
     if is_changed:
         start_or_repair(target)
     elif command == "up":
@@ -155,13 +150,6 @@ def check_command(command: str, words: list[str], directory: Path, running: list
     if is_changed and command in LOSES_DATA:
         fill(target)
 
-    assert ("is only the default; nothing was deleted" in result.stderr) == is_refused
-    assert ("cluster dev" in result.stderr and "names cluster shop" in result.stderr) == is_below
-    if is_refused:
-        assert result.returncode == 1
-    if is_below:
-        assert not re.search(r"try: .* up\b", result.stderr)
-
 
 def sweep(directory: Path, running: list[str]) -> None:
     for name in running:
@@ -172,7 +160,7 @@ def sweep(directory: Path, running: list[str]) -> None:
 
 
 @pytest.mark.extended
-def test_no_command_in_a_subdirectory_deletes_data_while_both_clusters_run(project: Path) -> None:
+def test_a_command_in_a_subdirectory_changes_only_the_projects_cluster(project: Path) -> None:
     sweep(project / "src", ["dev", "shop"])
 
 
@@ -181,7 +169,7 @@ def test_no_command_in_a_subdirectory_deletes_data_while_both_clusters_run(proje
     ("directory", "running"),
     [(".", "dev shop"), (".", "dev"), (".", "shop"), ("src", "dev"), ("src", "shop")],
 )
-def test_each_command_changes_only_the_cluster_of_its_directory(
+def test_each_command_changes_only_the_cluster_of_its_project(
     project: Path, directory: str, running: str
 ) -> None:
     sweep(project / directory, running.split())

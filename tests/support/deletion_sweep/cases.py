@@ -15,12 +15,16 @@ EVERYTHING = ".*"
 TOLD_TO_DELETE = {
     "kcluster reset -c dev --confirm dev": "record .*|offset .*|schema .*",
     "kcluster purge -c dev --confirm dev": EVERYTHING,
+}
+"""The cases that may delete data, each with a regular expression for what it may delete."""
+
+TOLD_TO_DELETE_WITHOUT_VARIABLE = {
     "kcluster topic delete orders clicks": r"record (orders|clicks) .*|offset \w+ (orders|clicks)",
     "kcluster group reset billing --topic orders --shift -100": "offset billing orders",
     "kcluster group delete billing": "offset billing .*",
     "kcluster clock advance 7d": "record .*|offset .*",
 }
-"""The cases that may delete data, each with a regular expression for what it may delete."""
+"""More such cases, unless KCLUSTER_CLUSTER has chosen the cluster, which is another project's."""
 
 TOLD_TO_DELETE_IN_OWN_PROJECT = {
     "kcluster snapshot restore before-the-test": "record .*|offset .*|schema .*",
@@ -89,7 +93,7 @@ def cases_of_commands(*, only_deleting: bool) -> list[str]:
     arguments. A start is also tried while the cluster is down."""
     lines = ["kcluster up --fresh --detach", "kcluster learn --text"]
     for name, command in commands_in(ROOT):
-        deletes = traits_of(command).deletes
+        deletes = traits_of(command).deletes or traits_of(command).deletes_records
         if deletes or not any(examples_of(command)):
             lines.append(f"kcluster {name}")
         if deletes:

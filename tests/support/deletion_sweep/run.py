@@ -142,7 +142,9 @@ def _run_cases(setting: Setting, lines: list[str], home: Path) -> dict[str, Outc
     outcomes = {}
     for line in lines:
         adapted = cases.adapt(line, cluster.name, cluster.bootstrap, cluster.registry_url)
-        is_working = line.startswith(WORKERS) or line in cases.TOLD_TO_DELETE
+        is_working = line.startswith(WORKERS) or line in (
+            cases.TOLD_TO_DELETE | cases.TOLD_TO_DELETE_WITHOUT_VARIABLE
+        )
         if setting.has_file:
             Path("kcluster.toml").write_text(f'cluster = "{cluster.name}"\n')
         code, output = _run_case(adapted, WORKING_S if is_working else WATCHING_S, setting, home)
