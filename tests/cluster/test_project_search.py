@@ -13,7 +13,12 @@ from kcluster import Cluster
 from tests.support import commands, project_places
 from tests.support.forked_python import python
 
-pytestmark = [pytest.mark.live, pytest.mark.extended, pytest.mark.usefixtures("live_home")]
+pytestmark = [
+    pytest.mark.live,
+    pytest.mark.extended,
+    pytest.mark.timeout(300),
+    pytest.mark.usefixtures("live_home"),
+]
 
 PRINT_TOPICS = "def test_topics(kcluster):\n    print(list(kcluster.image().topics))\n"
 
