@@ -85,10 +85,10 @@ def test_a_failed_command_ends_its_test_with_the_error_and_the_report(folder: Pa
 
 def test_the_nearest_toml_file_is_used(tmp_path: Path) -> None:
     install.need("go")
-    package = examples.copy("go", tmp_path) / "kcluster"
-    (package / "topics_test.go").write_text(PRINT_TOPICS)
-    examples.check_passes(["go", "test", "-trimpath", "-c", "-o", "topics"], package)
-    command = [str(package / "topics"), "-test.v"]
+    module = examples.copy("go", tmp_path)
+    (module / "kcluster/topics_test.go").write_text(PRINT_TOPICS)
+    examples.check_passes(["go", "test", "-trimpath", "-c", "-o", "topics", "./kcluster"], module)
+    command = [str(module / "topics"), "-test.v"]
     project_places.check_each_place(tmp_path, lambda place: examples.check_passes(command, place))
 
 
