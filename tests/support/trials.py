@@ -47,6 +47,7 @@ def setup_of(**options: Any) -> SharedSetup:
         lookups=[],
         cluster_spec=None,
         dependencies=services,
+        project=None,
         mask=dependencies.make_mask(plan, services),
         histories=Histories(options=plan.check_options([])),
         begun_ms=0,

@@ -84,9 +84,9 @@ def test_app(
         "Variable with the address of a PostgreSQL database, in a form that --dependency takes."
         " Each run gets a copy of the database, whose tables are results, and the trials make it"
         " fail through a proxy. Warning: if the program takes the address from a file or from its"
-        " code, it writes to your real database. kcluster does not always detect that, so the test"
-        " can still pass. The database must have no session at the start, and at"
-        " most 256 MiB. The user must own it and have CREATEDB. What the address leaves out comes"
+        " code, it writes to your real database. The test does not pass if kcluster sees a write"
+        " there, but it cannot see all of them. The database must have no session at the start, and"
+        " at most 256 MiB. The user must own it and have CREATEDB. What the address omits comes"
         " from PGDATABASE, PGUSER, PGPASSWORD and ~/.pgpass. For a server on another machine, add"
         " its host, as in DATABASE_URL@db.example.com. Can be repeated.",
     ),

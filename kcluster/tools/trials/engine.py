@@ -43,6 +43,7 @@ from kcluster.tools.trials.program_checks.scenarios import NAMES, SCENARIOS
 from kcluster.tools.trials.program_checks.waiting import Pace
 from kcluster.tools.trials.proxies import dependencies
 from kcluster.tools.trials.report import Report
+from kcluster.tools.trials.runs.project_files import ProjectFiles
 from kcluster.tools.trials.runs.reference_runs import REPEATING_EMPTY, is_batch_job, run_reference
 from kcluster.tools.trials.runs.run import ProgramExited, RunsCancelled
 from kcluster.tools.trials.runs.shared_setup import SharedSetup
@@ -163,11 +164,16 @@ def _fill_histories(
     except Exception:  # No report follows this error.
         for table in dependencies.changed_source_tables(setup.dependencies):
             setup.warn(f"the program may have written to the real database {table}")
+        if change := setup.project.find_change():
+            setup.warn(change.text)
         raise
     histories.changed_source_tables = dependencies.changed_source_tables(setup.dependencies)
+    histories.written_source_tables = dependencies.written_source_tables(setup.dependencies)
+    if change := setup.project.find_change():
+        setup.bypasses.append(change)
     if setup.bypasses:
         histories.problem = setup.bypasses[0]
-        # Rows that a trial lacks may be in the real database, so they prove no loss.
+        # Rows that a trial lacks may be in the real database or file, so they prove no loss.
         histories.discarded += histories.trials + histories.cut_off
         histories.trials = []
         histories.cut_off = []
@@ -216,6 +222,7 @@ def _prepare(
         lookups=lookups,
         cluster_spec=cluster_spec,
         dependencies=services,
+        project=ProjectFiles(Path.cwd()),
         mask=mask,
         histories=Histories(options=plan.check_options(inputs)),
         begun_ms=wall_ms(),

@@ -135,7 +135,8 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     program: list[str]
     """The command line of the program."""
     problem: str = ""
-    """The error or the interrupt that has ended the runs. `trials` has those that were over."""
+    """The error or the interrupt that has ended the runs, or the writes to a real database that
+    rule out a pass. `trials` has the runs that were over."""
     hint: str = ""
     groups: list[str] = []
     """The consumer groups with which the program reads."""
@@ -165,7 +166,8 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """The file with the histories of all runs, if they were kept."""
     changed_source_tables: list[str] = []
     """The tables of the real databases of `--postgres` to which somebody, perhaps the program, has
-    written during the test, such as "shop: public.orders". They do not change the verdict."""
+    written during the test, such as "shop: public.orders". Such writes turn a pass into
+    "incomplete". An entry for writes that could not be counted does not change the verdict."""
     trial_gaps: list[str] = []
     """What the trials cannot find with the kinds of output that this program has."""
     dependency_errors: list[str] = []

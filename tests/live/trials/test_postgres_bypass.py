@@ -23,7 +23,11 @@ from kcluster.errors import InvalidInput
 from kcluster.processes.user_programs import ProgramRunner
 from kcluster.tools.trials import engine
 from kcluster.tools.trials.plan import TrialPlan
-from kcluster.tools.trials.proxies.dependencies import changed_source_tables, open_databases
+from kcluster.tools.trials.proxies.dependencies import (
+    changed_source_tables,
+    open_databases,
+    written_source_tables,
+)
 from kcluster.tools.trials.runs.bypass_watch import BypassWatch
 from kcluster.tools.trials.runs.program_instance import ProgramInstance
 from kcluster.tools.trials.runs.run import ProgramRun
@@ -220,7 +224,7 @@ def test_a_session_of_any_process_of_the_program_counts(
         psycopg.connect(server.url()),
     ):
         guilty, innocent = (
-            ProgramInstance(programs, os.environ, tmp_path / "log", None, {}, setup.mask)
+            ProgramInstance(programs, os.environ, tmp_path / "log", tmp_path, {}, setup.mask)
             for _ in range(2)
         )
         innocent.start(["sleep", "200"])
@@ -237,12 +241,12 @@ def test_a_session_of_any_process_of_the_program_counts(
 
 def test_a_connection_for_each_record_is_stopped_or_named(server: Server) -> None:
     with command_with("for-each-record") as command:
-        report = report_of(command, 0, 10)
-    assert report["verdict"] == "ok" or report["problem"].startswith(STOPPED)
+        report = report_of(command, 10)
+    assert report["problem"].startswith((STOPPED, "your real database was written to"))
     assert report["changed_source_tables"] == (AUDIT if server.run("TABLE audit") else [])
 
 
-@pytest.mark.parametrize(("habit", "code"), [("lazily", 0), ("and-exits", 10), ("lazily", 130)])
+@pytest.mark.parametrize(("habit", "code"), [("lazily", 10), ("and-exits", 10), ("lazily", 130)])
 def test_writes_by_a_unix_socket_are_named_however_the_command_ends(
     server: Server, habit: str, code: int
 ) -> None:
@@ -270,6 +274,13 @@ def test_each_write_of_another_role_is_named(server: Server, statement: str, tab
     with opened() as setup:
         server.run(statement)
     assert changed_source_tables(setup.dependencies) == [f"store: public.{table}"]
+    assert written_source_tables(setup.dependencies) == [f"store: public.{table}"]
+
+
+def test_a_reset_of_the_statistics_is_no_write(server: Server) -> None:
+    with opened() as setup:
+        server.run("SELECT pg_stat_reset()")
+    assert written_source_tables(setup.dependencies) == []
 
 
 def test_counters_that_cannot_be_read_do_not_pass_for_unchanged(server: Server) -> None:
@@ -278,6 +289,7 @@ def test_counters_that_cannot_be_read_do_not_pass_for_unchanged(server: Server) 
     [text] = changed_source_tables(setup.dependencies)
     assert text.startswith("store: perhaps any table")
     assert "too many connections" in text
+    assert written_source_tables(setup.dependencies) == []
     with opened() as setup:
         server.run("ALTER DATABASE store CONNECTION LIMIT -1")
     assert changed_source_tables(setup.dependencies) == [text]

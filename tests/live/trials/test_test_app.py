@@ -20,6 +20,7 @@ import pytest
 from kcluster.basics import interpreter
 from kcluster.tools.learn.commands import BILLING
 from kcluster.tools.trials.program_checks.causes import IGNORED_FAILURE, IGNORED_SQL_ERROR
+from kcluster.tools.trials.runs.project_files import COPIED_BYTES
 from tests.support.commands import kcluster
 from tests.support.live import tried_programs
 from tests.support.live.servers import PASSWORD, free_port
@@ -284,3 +285,17 @@ def test_a_repair_that_fails_is_tried_again_without_the_program(repair: str) -> 
     report = verdict(10, options, *small_program("sink", "late"))
     assert ("the break is NOT repaired" in report["problem"]) is (repair == "false")
     assert bool(report["trials"]) is (repair != "false")
+
+
+@pytest.mark.extended
+def test_a_write_to_a_linked_file_stops_the_test_and_a_small_file_is_copied() -> None:
+    rows = Path("rows")
+    rows.touch()
+    os.truncate(rows, COPIED_BYTES)
+    options = "-i orders=orders --state 'tail -c 2000 rows' --trial no-commit"
+    report = verdict(10, options, *small_program("sink", "late"))
+    assert report["problem"].startswith("your real data has changed during the test: rows\n")
+    assert "a small sample" in report["hint"]
+    rows.write_text("sample\n")
+    verdict(0, options, *small_program("sink", "late"))
+    assert rows.read_text() == "sample\n"

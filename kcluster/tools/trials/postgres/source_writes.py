@@ -29,12 +29,21 @@ class SourceWrites:
         self._source = source
         self.changed_tables = self._unknown("the command was interrupted")
         """The names for the report. The list is empty only if `compare` has found no change."""
+        self.written_tables: list[str] = []
+        """Those of `changed_tables` for which the counters prove a write."""
         self._before = self._count()
 
     def compare(self) -> None:
         if self._before is not None and (after := self._count()) is not None:
             tables = {table for table, _, _ in self._before ^ after}
-            self.changed_tables = [f"{self._source.name}: {table}" for table in sorted(tables)]
+            counts = {(table, file): count for table, count, file in self._before}
+            # A counter falls when the statistics are reset, which is no write.
+            reset = {table for table, count, file in after if count < counts.get((table, file), 0)}
+            self.changed_tables = self._names(tables)
+            self.written_tables = self._names(tables - reset)
+
+    def _names(self, tables: set[str]) -> list[str]:
+        return [f"{self._source.name}: {table}" for table in sorted(tables)]
 
     def _count(self) -> set[tuple[str, int, int | None]] | None:
         """The session is short, because it keeps other commands from copying the source."""

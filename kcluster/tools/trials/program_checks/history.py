@@ -360,6 +360,8 @@ class Histories(msgspec.Struct, kw_only=True):
     """The trials that were ended while results were missing. They count only after a `problem`."""
     changed_source_tables: list[str] = []
     """See `Report.changed_source_tables`."""
+    written_source_tables: list[str] = []
+    """Those of `changed_source_tables` whose writes were counted. They rule out a pass."""
 
     @property
     def all_runs(self) -> list[History]:

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from kcluster.basics.wording import join_with_and, pluralize
+from kcluster.basics.wording import join_truncated, join_with_and, pluralize
 from kcluster.errors import TimedOut, Unhealthy, UsageError
 from kcluster.tools.trials.program_checks import refusals
 from kcluster.tools.trials.program_checks.check import NO_EFFECT, CheckedRun, check
@@ -80,9 +80,13 @@ def judge(histories: Histories) -> Report:
     trials = _combine_by_trial(runs, circumstances)
     passed = [run.outcome.trial for run in trials if run.outcome.obstacle is None]
     names = {run.report.name for run in trials}
+    verdict = decide([run.outcome for run in runs], circumstances)
+    if verdict == "ok" and histories.written_source_tables:
+        verdict = "incomplete"
+        problem = _describe_source_writes(histories.written_source_tables)
     return replace(
         _describe_program(histories, profile, passed),
-        verdict=decide([run.outcome for run in runs], circumstances),
+        verdict=verdict,
         problem=problem.text if problem else "",
         hint=problem.hint if problem else "",
         trials=[run.report for run in trials],
@@ -91,6 +95,16 @@ def judge(histories: Histories) -> Report:
         point_gaps=histories.point_gaps,
         changed_source_tables=histories.changed_source_tables,
         omitted_trials=[name for name in NAMES if trials and name not in names],
+    )
+
+
+def _describe_source_writes(tables: Sequence[str]) -> Problem:
+    return Problem(
+        f"your real database was written to during the test ({join_truncated(tables, 3)})\n"
+        "if the program made these writes, they were neither compared nor made to fail; check that"
+        " database before you try again",
+        "let each connection of the program take its address from the variable of --postgres;"
+        " if somebody else has written, use a database that only this test uses",
     )
 
 

@@ -92,9 +92,15 @@ def open_databases(
 
 
 def changed_source_tables(dependencies: Iterable[Dependency]) -> list[str]:
-    """Return the tables of the real databases that were written to within `open_databases`."""
+    """Return the tables of the real databases that may have changed within `open_databases`."""
     counted = [service.copier.writes for service in dependencies if service.copier]
     return [table for writes in counted if writes for table in writes.changed_tables]
+
+
+def written_source_tables(dependencies: Iterable[Dependency]) -> list[str]:
+    """Return those of `changed_source_tables` whose writes the server has counted."""
+    counted = [service.copier.writes for service in dependencies if service.copier]
+    return [table for writes in counted if writes for table in writes.written_tables]
 
 
 def count_runs_within_connections(dependencies: Iterable[Dependency]) -> dict[str, int]:

@@ -11,6 +11,7 @@ bypass_watch       finds a session of the program on a real database
 recorder           writes the history of a run
 result_pool        keeps equal results of all runs in memory only once
 program_instance   one instance of the program, with its directory and its output
+project_files      copies the user's project for an instance, and watches the linked files
 feeders            give the program its input, and see what it has committed
 schemas            encodes the input and decodes the results with the schema registry
 """

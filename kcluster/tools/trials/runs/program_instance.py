@@ -1,8 +1,7 @@
 """One instance of the user's program, with a directory of its own for its state.
 
 State that one run leaves would change the results of the next. So an instance runs in a new
-directory, which has a link to each entry of the user's working directory: relative paths lead to
-the same files, and what the program creates is its own. A restart keeps the directory.
+directory with a copy of the user's project. A restart keeps the directory.
 """
 
 from __future__ import annotations
@@ -21,6 +20,7 @@ from typing import IO, Final
 from kcluster.errors import Unhealthy
 from kcluster.processes.user_programs import ProgramRunner, shell_exit_code
 from kcluster.tools.trials.printing.secret_mask import SecretMask
+from kcluster.tools.trials.runs.project_files import ProjectFiles
 from kcluster.world import psutil_queries
 
 OUTPUT_BYTES: Final = 4_000
@@ -40,15 +40,15 @@ class ProgramInstance:
         programs: ProgramRunner,
         environment: Mapping[str, str],
         log: Path,
-        directory: Path | None,
+        directory: Path | ProjectFiles,
         relayed: Mapping[str, str],
         mask: SecretMask,
     ) -> None:
         """Prepare an instance without starting it.
 
-        Its output goes to the file `log`. With `directory`, it shares that of another instance. The
-        variables in `relayed` point to the relays and are given only to the program, and `mask`
-        hides the secrets in its output.
+        Its output goes to the file `log`. `directory` is that of another instance, or the project
+        to copy. The variables in `relayed` point to the relays and are given only to the program,
+        and `mask` hides the secrets in its output.
         """
         self._programs = programs
         self._log = log
@@ -56,11 +56,9 @@ class ProgramInstance:
         self._mask = mask
         self._process: subprocess.Popen[bytes] | None = None
         instance_directory = Path(tempfile.mkdtemp(dir=programs.directory))
-        self.directory = directory or instance_directory / (Path.cwd().name or "work")
-        if directory is None:
-            self.directory.mkdir()
-            for entry in Path.cwd().iterdir():
-                (self.directory / entry.name).symlink_to(entry)
+        if isinstance(directory, ProjectFiles):
+            directory = directory.copy_into(instance_directory / "files")
+        self.directory = directory
         java = f"{environment.get('JAVA_TOOL_OPTIONS', '')} '-Djava.io.tmpdir={instance_directory}'"
         self.environment = {"PORT": str(_free_port()), "PYTHONUNBUFFERED": "1", **environment} | {
             "PWD": str(self.directory),

@@ -242,7 +242,7 @@ class ProgramRun:
             programs=self.programs,
             environment=environment,
             log=self.cluster.directory / "logs" / f"program-{len(self.instances) + 1}.log",
-            directory=self.instance.directory if is_shared else None,
+            directory=self.instance.directory if is_shared else self.setup.project,
             relayed=self.dependencies.add_relays(),
             mask=self.setup.mask,
         )
@@ -431,11 +431,14 @@ class ProgramRun:
             self.record(Exited, text, code=exit_code, printed=self.instance.output_tail())
 
     def check_bypass(self, pause_s: float = 0) -> None:
-        """End all runs with RunsCancelled if the program has a session on a real database."""
+        """End all runs with RunsCancelled if the program has a session on a real database, or if a
+        linked data file has changed."""
+        problem = self.setup.project.find_change_if_due()
         trial = self.history.trial
-        if trial and trial.target.kind is TargetKind.COMMANDS and not self.progress.is_fault_over:
+        uses_commands = trial and trial.target.kind is TargetKind.COMMANDS
+        if not problem and uses_commands and not self.progress.is_fault_over:
             return  # `--break` may have paused the server, and this thread has to repair it.
-        if problem := self._bypass_watch.find(self.instances, pause_s):
+        if problem := problem or self._bypass_watch.find(self.instances, pause_s):
             self.setup.bypasses.append(problem)
             self.setup.stops.set()
         if self.setup.bypasses:

@@ -17,6 +17,7 @@ from kcluster.tools.trials.printing.secret_mask import SecretMask
 from kcluster.tools.trials.program_checks.history import Histories, Problem
 from kcluster.tools.trials.program_checks.options import Line
 from kcluster.tools.trials.proxies.dependency_options import Dependency
+from kcluster.tools.trials.runs.project_files import ProjectFiles
 from kcluster.tools.trials.runs.result_pool import ResultPool
 
 
@@ -29,6 +30,7 @@ class SharedSetup(msgspec.Struct, frozen=True, kw_only=True):
     lookups: list[InputFile]
     cluster_spec: ClusterSpec
     dependencies: list[Dependency]
+    project: ProjectFiles
     mask: SecretMask
     """Hides the secrets, which no output may show."""
     histories: Histories
@@ -39,8 +41,8 @@ class SharedSetup(msgspec.Struct, frozen=True, kw_only=True):
     """Limits how many programs start at once, because a start needs the most processor time."""
     stops: threading.Event = msgspec.field(default_factory=threading.Event)
     bypasses: list[Problem] = []
-    """Each run that has found its program on a real database adds that here. No run starts after
-    that, and the test has no verdict, whichever exceptions the runs end with."""
+    """Each run that has found its program on a real database, or a change of a linked file, adds
+    that here. No run starts after that, and the test has no verdict, however the runs end."""
     result_pool: ResultPool = msgspec.field(default_factory=ResultPool)
     kept_clusters: dict[str, DeletionPermit] = {}
     """The clusters whose data stays after their run, for `--keep`. Each name has the permit to
