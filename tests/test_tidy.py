@@ -35,7 +35,7 @@ LIST_OTHER_DIRECTORIES = {
     "kcluster/tools/chaos/scenarios/scenario.py",
     "kcluster/tools/learn/lesson_files.py",
     "kcluster/tools/trials/printing/history_file.py",
-    "kcluster/tools/trials/runs/program_instance.py",
+    "kcluster/tools/trials/runs/project_files.py",
     "kcluster/world/disk.py",
     "kcluster/world/process_table.py",
 }

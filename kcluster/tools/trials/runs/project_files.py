@@ -65,7 +65,7 @@ class ProjectFiles:
     def __init__(self, working_directory: Path) -> None:
         self._working_directory = working_directory
         home = Path(os.path.expanduser("~"))
-        foreign = [*_SYSTEM, tempfile.gettempdir(), data_home(), home / "Library"]
+        foreign: list[str | Path] = [*_SYSTEM, tempfile.gettempdir(), data_home(), home / "Library"]
         foreign += [path for path in _entries(home) if path.name.startswith(".")]
         self._foreign_directories = {Path(os.path.realpath(path)) for path in foreign}
         """The directories of the system, of kcluster and of the user's other applications."""
