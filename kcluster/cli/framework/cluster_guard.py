@@ -28,8 +28,10 @@ def guard_cluster(command: str, context: Any) -> Iterator[None]:
     """Warn or raise UsageError before `command` runs in the `with` block. If the command fails with
     the hint to start a cluster that the user has not meant, replace that hint."""
     _warn_of_overridden_name(context)
-    if _deletes_in_named_cluster(command, context):
-        project_guard.refuse_leftover_variable(context)
+    if project_guard.may_be_leftover_variable(context) and _deletes_in_named_cluster(
+        command, context
+    ):
+        project_guard.refuse_other_project(context)
     try:
         yield
     except UsageError as error:
@@ -52,13 +54,15 @@ def _deletes_in_named_cluster(command: str, context: Any) -> bool:
     """Whether the command deletes something, and no address takes the place of its option -c."""
     values = context.params
     traits = traits_of(context.command)
-    if not (traits.deletes or traits.deletes_records) or traits.only_reads_for(values):
-        return False
-    return not (
+    if traits.only_reads_for(values) or (
         value_source(context, "bootstrap") != "DEFAULT"
-        or (command.startswith("schema ") and values["registry"])
+        or (command.startswith("schema ") and values.get("registry"))
         or connection_options.has_address_in_file(context)
-    )
+    ):
+        return False
+    if traits.deletes or traits.deletes_records:
+        return True
+    return traits.question is not None and bool(traits.question(**values))
 
 
 def _is_meant_as_count(context: Any) -> bool:

@@ -67,16 +67,19 @@ def permit_for_command(context: Any, deletion: Deletion, directory: Path) -> Del
     return permit_deletion(directory, deletion, command)
 
 
-def refuse_leftover_variable(context: Any) -> None:
-    """Raise UsageError if KCLUSTER_CLUSTER has chosen the cluster in which the command is about to
-    delete something, and another project has filled that cluster."""
+def may_be_leftover_variable(context: Any) -> bool:
+    """Whether KCLUSTER_CLUSTER has chosen the cluster, and kcluster has not set it itself."""
     cluster = context.params.get("cluster")
     is_from_variable = value_source(context, "cluster") == "ENVIRONMENT"
-    if not cluster or not is_from_variable or cluster == os.environ.get(CHOSEN_CLUSTER_VARIABLE):
-        return
+    return is_from_variable and cluster not in (None, "", os.environ.get(CHOSEN_CLUSTER_VARIABLE))
+
+
+def refuse_other_project(context: Any) -> None:
+    """Raise UsageError if another project has filled the cluster of the command."""
     from kcluster.supervisor_client.deletion import require_own_project
     from kcluster.supervisor_client.directories import cluster_directory
 
+    cluster = context.params["cluster"]
     directory = cluster_directory(cluster)
     require_own_project(directory, describe_command_line(context, cluster, directory))
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import functools
+from contextlib import nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -93,6 +95,29 @@ def test_a_leftover_variable_deletes_nothing(line: str, capsys: Capture) -> None
 )
 def test_a_command_that_deletes_nothing_in_that_cluster_runs(line: str) -> None:
     assert run_guards(line) == 0
+
+
+@pytest.mark.usefixtures("leftover")
+@pytest.mark.parametrize("command", ["topic config", "topic alter"])
+@pytest.mark.parametrize(
+    ("setting", "code"),
+    [
+        ("-X retention.ms=999", 1),
+        ("-X cleanup.policy=compact", 1),
+        ("--delete-config retention.ms", 1),
+        ("-X retention.ms=1001", 0),
+        ("-X retention.ms=-1", 0),
+        ("-X max.message.bytes=1", 0),
+    ],
+)
+def test_a_setting_that_can_delete_records_counts_as_a_deletion(
+    command: str, setting: str, code: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    present = {"retention.ms": "1000", "cleanup.policy": "delete"}
+    configs = [SimpleNamespace(name=name, value=value) for name, value in present.items()]
+    admin = SimpleNamespace(configs=lambda _: configs)
+    monkeypatch.setattr("kcluster.cli.commands.topic.open_admin", lambda *_: nullcontext(admin))
+    assert run_guards(f"{command} a {setting}") == code
 
 
 @pytest.mark.usefixtures("leftover")
