@@ -103,6 +103,7 @@ def test_rules_that_fit_leave_no_doubt_and_no_note(read: Read) -> None:
     masks.dry_run_on_record("other", Record(b'{"count": 1}'))
     event = {"op": "c", "after": ORDER}
     assert mask_warnings(masks, event, {"id": 2}) == masks.check_rules(["other"]) == []
+    masked(masks, Record(b'{"count": 1}'), "other")
     assert list(masks.result_notes(["t", "other"])) == [("other", "copied unmasked")]
 
 
@@ -128,12 +129,10 @@ def test_a_similar_field_in_the_records_that_lack_the_field_is_a_doubt(read: Rea
 
 def test_fields_with_the_name_or_the_common_value_of_a_masked_one_are_named(read: Read) -> None:
     masks = read('[t]\nvalue.by.email = "email"\nvalue.shop.email = "keep"')
-    word = "unknown"
+    word = "Hamburg"
     value = {"by": {"email": word}, "to": {"email": "b"}, "login": word, "shop": {"email": word}}
-    masks.dry_run_on_record("t", Record(json.dumps(value).encode(), word.encode()))
-    assert masks.unmasked_duplicates_warning("t").endswith(
-        "no rule: key, value.login, value.to.email"
-    )
+    masks.dry_run_on_record("t", Record(json.dumps(value).encode()))
+    assert masks.unmasked_duplicates_warning("t").endswith("no rule: value.login, value.to.email")
     assert masks.check_rules(["t"]) == []
 
 
@@ -158,6 +157,61 @@ def test_a_rule_that_the_plan_could_not_check_stops_at_the_first_similar_field(r
 def test_the_plan_tells_of_a_record_that_stops_the_copy(read: Read) -> None:
     [warning] = mask_warnings(read('[t]\nvalue.id = "digits"'), ORDER, "no object", "nor this")
     assert "cannot be masked, so a copy stops there" in warning.text
+
+
+def test_a_line_of_csv_is_not_called_copied_and_the_hint_masks_it(read: Read) -> None:
+    line = Record(b"1,Ann,female")
+    masks = read('[t]\nvalue.Name = "name"')
+    masks.dry_run_on_record("t", line)
+    assert masks.check_rules(["t"])[0].hint.startswith('value = "text" in place of')
+    with pytest.raises(UsageError):
+        masked(masks, line)
+    assert ("t", "copied unmasked") not in masks.result_notes(["t"])
+    assert b"Ann" not in (masked(read('[t]\nvalue = "text"'), line).value or b"Ann")
+
+
+@pytest.mark.parametrize("rules", ['value = "text"\n{} = "keep"', '{} = "keep"\nvalue = "text"'])
+def test_a_rule_inside_another_one_gets_the_hint_to_quote_it(read: Read, rules: str) -> None:
+    with pytest.raises(UsageError) as caught:
+        read("[t]\n" + rules.format("value.Sex"))
+    assert caught.value.hint.startswith('"value.Sex" in quotes')
+    assert in_json(read("[t]\n" + rules.format('"value.Sex"')), {"Sex": "f"}) == {"Sex": "f"}
+
+
+PERSON = """import "google/protobuf/timestamp.proto";
+message Person {
+  enum Type { MOBILE = 0; HOME = 1; }
+  message Phone { string number = 1; Type type = 2; }
+  string email = 1; repeated Phone phones = 2; google.protobuf.Timestamp seen = 3;
+}
+message Book { repeated Person people = 1; }"""
+
+
+def person() -> tuple[Direct, Record]:
+    registry = registry_with(proto(PERSON))
+    schema, _ = registry.parse_with_references(registry.schema_by_id(1))
+    phones = [{"number": "555-4321", "type": "HOME"}]
+    value = {"email": ANN, "phones": phones, "seen": "2020-01-01T10:00:00Z"}
+    return registry, Record(values.encode(schema, 1, value))
+
+
+def test_each_field_that_the_schema_refuses_is_named_until_it_has_a_rule(read: Read) -> None:
+    registry, original = person()
+    rules = '[t]\nvalue = "text"'
+    for name in ("value.phones.type", "value.seen"):
+        masks = read(rules, registry)
+        masks.dry_run_on_record("t", original)
+        [warning] = masks.check_rules(["t"])
+        assert warning.text.endswith(f'the result of value = "text" in {name}')
+        rules += "\n" + warning.hint.partition(", or ")[0]
+    assert ANN.encode() not in (masked(read(rules, registry), original).value or b"")
+
+
+def test_the_result_names_no_field_of_an_unused_message(read: Read) -> None:
+    registry, original = person()
+    masks = read('[t]\nvalue.email = "email"', registry)
+    masked(masks, original)
+    assert list(masks.result_notes(["t"])) == []
 
 
 def test_the_result_names_a_field_that_a_rule_has_masked_in_another_place(read: Read) -> None:

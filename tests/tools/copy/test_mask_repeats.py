@@ -14,6 +14,7 @@ from tests.support.registry.direct import Direct
 from tests.support.registry.served import record
 
 EMAIL = 'value.email = "email"'
+USER = 'value.user = "text"'
 
 
 def order(key: str = "", header: str = "", **fields: object) -> Record:
@@ -33,6 +34,16 @@ def order(key: str = "", header: str = "", **fields: object) -> Record:
         ('value = "keep"\n"value.email" = "email"', order(to=ANN), "value.to"),
         ('key = "email"', order(key=ANN), "value.email"),
         ('value.card = "digits"', order(key="4929137465", card=4929137465), "key"),
+        (USER, order(key="john_smith", user="john_smith"), "key"),
+        (USER, order(key='{"id": "john_smith"}', user="john_smith"), "key.id"),
+        (USER, order(header="Wolfeschlegelstein", user="Wolfeschlegelstein"), "header.x.user"),
+        (USER, order(key="5551112222", user=5551112222), "key"),
+        (USER, Record(b'{"user": 1234567890}', (1234567890).to_bytes(8)), "key"),
+        (USER, Record(b'{"user": 1234567890}', (1234567890).to_bytes(4)), "key"),
+        (USER, order(key="ZOË MÜLLER", user="Zoë Müller"), "key"),
+        (USER, order(to="cust12345678", user=12345678), "value.to"),
+        (EMAIL, order(to=ANN.title()), "value.to"),
+        (EMAIL, order(to="/find?q=Ann%40private.org"), "value.to"),
     ],
 )
 def test_a_repeat_is_refused_until_it_has_one_of_the_rules_of_the_hint(
@@ -57,10 +68,37 @@ def test_a_repeat_is_refused_until_it_has_one_of_the_rules_of_the_hint(
 
 
 @pytest.mark.parametrize(
-    "value", [3, 123456, 10_000_000, "4711", "Hamburg", "NOT_GIVEN", "2026-01-31", "12345.67", ""]
+    ("rules", "original"),
+    [
+        (EMAIL, order(seen={ANN: 3})),
+        (EMAIL, order(seen={ANN: {"to": ANN}})),
+        (EMAIL, Record(json.dumps({"email": ANN, ANN: 3}).encode())),
+        ('value = "text"', order(seen={ANN: 3})),
+        ('key = "email"', Record(json.dumps({"seen": {ANN: 3}}).encode(), ANN.encode())),
+    ],
 )
+def test_a_map_key_is_refused_until_its_map_has_a_rule_of_the_hint(
+    read: Read, rules: str, original: Record
+) -> None:
+    masks = read(f"[t]\n{rules}")
+    masks.dry_run_on_record("t", original)
+    [warning] = masks.check_rules(["t"])
+    assert warning.text.startswith("a map key in value") and ANN not in repr(warning)
+    with pytest.raises(UsageError):
+        masked(masks, original)
+    for rule in warning.hint.partition(" if ")[0].split(", or "):
+        result = masked(read(f"[t]\n{rules}\n{rule}"), original)
+        assert (ANN in repr(result.value)) == rule.endswith('"keep"')
+
+
+@pytest.mark.parametrize("value", [3, 10_000_000, "4711", "Unknown", "2026-01-31", "12345.67", ""])
 def test_a_short_or_common_value_is_no_repeat(read: Read, value: object) -> None:
     masked(read('[t]\nvalue.id = "text"'), order(key=str(value), id=value, quantity=value))
+
+
+@pytest.mark.parametrize("value", [123456, "Hamburg", "NOT_GIVEN"])
+def test_a_word_is_no_repeat_in_a_field_or_in_a_part_of_the_key(read: Read, value: object) -> None:
+    masked(read('[t]\nvalue.id = "text"'), order(key=f"to {value}", id=value, quantity=value))
 
 
 def test_a_part_of_a_longer_number_is_no_repeat(read: Read) -> None:

@@ -47,6 +47,9 @@ class FieldMasker:
         """The fields that have no rule, and are in no object with a rule."""
         self.clear_texts: list[tuple[FieldPath, str]] = []
         """The strings and integers of the fields in `clear`."""
+        self.clear_names: list[tuple[FieldPath, str]] = []
+        """The names in the objects that have no `keep` rule, each with the path of its object. A
+        map has data in its names, and no rule changes them."""
         self.replaced: dict[str, MaskRule] = {}
         """The strings and integers that rules have replaced."""
         self.schema_ids: dict[str, int | str] = {}
@@ -152,6 +155,8 @@ class FieldMasker:
         path: FieldPath,
         rule: MaskRule | None,
     ) -> dict[str, Any]:
+        if self._lists_fields and not _keeps_names(rule, searches):
+            self.clear_names += [(path, name) for name in fields]
         if not searches:
             return {
                 name: self.mask_value(fields[name], searches, (*path, name), rule)
@@ -205,6 +210,14 @@ class FieldMasker:
         if self._lists_fields and not isinstance(value, bool) and not (keep and keep.path[1:]):
             self.note_unmasked(path, value)
         return value
+
+
+def _keeps_names(rule: MaskRule | None, searches: list[RulePathSearch]) -> bool:
+    """Whether the user has decided to keep an object, or all of its entries. A rule that keeps the
+    whole key or value does not count."""
+    if rule and rule.keeps_value and rule.path[1:]:
+        return True
+    return any(search.rule.keeps_value and search.rest == ("*",) for search in searches)
 
 
 def _repeats_a_name(text: str) -> bool:

@@ -24,7 +24,7 @@ from kcluster.registry.values import ValueDecoder
 from kcluster.tools.copy.masks.fields import FieldMasker
 from kcluster.tools.copy.masks.pseudonyms import Pseudonymizer, read_secret
 from kcluster.tools.copy.masks.records import RecordMasker, initial_searches
-from kcluster.tools.copy.masks.repeats import find_repeats, is_distinctive, may_repeat
+from kcluster.tools.copy.masks.repeats import find_repeats, is_distinctive, is_uncommon, may_repeat
 from kcluster.tools.copy.masks.rules import (
     FieldPath,
     MaskRule,
@@ -47,8 +47,6 @@ PATH_LENGTH_MAX: Final = 500
 characters, because a map can have any keys."""
 NAMED_MAX: Final = 12
 """A sentence names at most so many fields."""
-TWIN_LENGTH_MIN: Final = 6
-"""Shorter texts are often equal by chance."""
 
 NO_STRICT: Final = "--no-strict, which makes this a warning"
 """The hint for a refused `MaskWarning` that has none of its own."""
@@ -82,7 +80,10 @@ class _RuleUsage:
     is_found: bool = False
     has_parent: bool = False
     elsewhere: FieldPath | None = None
-    """A field that the rule has masked outside the path that the rule names."""
+    """A field that the rule has masked outside the path that the rule names, perhaps only in a
+    schema or in the sample."""
+    elsewhere_in_output: FieldPath | None = None
+    """Such a field in a record that was masked for the output."""
     instead: _BoundedPathSet = field(default_factory=_BoundedPathSet)
     """The fields that have no rule, taken from the records in which this rule has found nothing."""
 
@@ -96,6 +97,8 @@ class _TopicMaskState:
     uses: dict[MaskRule, _RuleUsage]
     is_tried: bool = False
     """Whether the rules were tried on a record or on a schema."""
+    has_output: bool = False
+    """Whether a record has passed the rules and their checks."""
     schema_ids: set[tuple[str, int | str]] = field(default_factory=set)
     """The schemas of keys and of values that were compared with their neighbouring versions."""
     warnings: dict[MaskWarning, None] = field(default_factory=dict)
@@ -172,11 +175,14 @@ class TopicMasker:
         try:
             masker.mask_record(record, list(topic.uses), name)
         except UsageError as error:
+            repeats = []
             if not topic.warnings:
                 text = f"{error.what}, so a copy stops there: {error.why}"
                 topic.warnings[MaskWarning(name, text, error.hint)] = None
+        else:
+            repeats = list(find_repeats(masker))
         self._track_rule_matches(topic, masker, is_sample=True)
-        for repeat in find_repeats(masker):
+        for repeat in repeats:
             if len(topic.warnings) < NAMED_MAX or not topic.has_mistake:
                 topic.warnings[MaskWarning(name, repeat.text, repeat.hint, is_mistake=True)] = None
         for value, rule in masker.replaced.items():
@@ -265,11 +271,11 @@ class TopicMasker:
         for topic in map(self._topic_state, names):
             masking = [use for rule, use in topic.uses.items() if not rule.keeps_value]
             has_masked = any(use.is_found or use.elsewhere for use in masking)
-            if not masking or (topic.is_tried and not has_masked):
+            if not masking or (topic.has_output and not has_masked):
                 yield topic.name, "copied unmasked"
             for rule, use in topic.uses.items():
-                if use.elsewhere:
-                    yield topic.name, f"{rule} has also masked {path_text(use.elsewhere)}"
+                if use.elsewhere_in_output:
+                    yield topic.name, f"{rule} has also masked {path_text(use.elsewhere_in_output)}"
                 elif topic.is_tried and rule not in self._found_rules:
                     yield topic.name, f"{rule} has matched nothing"
 
@@ -299,6 +305,10 @@ class TopicMasker:
                 use.instead.add(new)
         if needs_search and (repeat := next(find_repeats(masker), None)):
             raise UsageError(what, repeat.text, repeat.hint)
+        topic.has_output = True
+        for rule, path in masker.elsewhere.items():
+            use = topic.uses[rule]
+            use.elsewhere_in_output = use.elsewhere_in_output or path
         return masked
 
     def _track_rule_matches(
@@ -369,12 +379,11 @@ def _covers(outer: MaskRule, rule: MaskRule) -> bool:
 
 def _unmasked_duplicate_fields(masker: FieldMasker) -> list[FieldPath]:
     names = {rule.path[-1] for rule in masker.masked.values()}
-    values = {
-        text
-        for text in masker.replaced
-        if len(text) >= TWIN_LENGTH_MIN and not is_distinctive(text)
-    }
-    same_value = [path for path, text in masker.clear_texts if text in values]
+    values = {text for text in masker.replaced if is_uncommon(text) and not is_distinctive(text)}
+    # In the key and in a header, such a value is refused.
+    same_value = [
+        path for path, text in masker.clear_texts if text in values and path[0] == "value"
+    ]
     same_name = [path for path in masker.clear if normalize_name(path[-1]) in names and path[1:]]
     return same_value + same_name
 

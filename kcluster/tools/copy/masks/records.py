@@ -7,10 +7,11 @@ decoder has skipped reaches the target. Errors never quote a value of a record.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from kcluster.errors import UsageError
 from kcluster.registry.formats import json_text
+from kcluster.registry.formats.avro_values import TaggedUnionValue
 from kcluster.registry.formats.schema import InvalidValue
 from kcluster.registry.values import (
     KEY_HEADER,
@@ -28,7 +29,7 @@ from kcluster.tools.copy.masks.field_search import (
 )
 from kcluster.tools.copy.masks.fields import FieldMasker, MaskingError
 from kcluster.tools.copy.masks.pseudonyms import Pseudonymizer
-from kcluster.tools.copy.masks.rules import INTEGER, FieldPath, MaskRule
+from kcluster.tools.copy.masks.rules import INTEGER, FieldPath, MaskRule, path_text, toml_key
 from kcluster.wire.records.batches import Header, Record
 
 
@@ -36,6 +37,11 @@ def initial_searches(part: str, rules: Sequence[MaskRule]) -> list[RulePathSearc
     """Return a field search for each rule that is about this part of a record: key, value or
     header."""
     return [RulePathSearch(rule, rule.path[1:]) for rule in rules if rule.path[0] == part]
+
+
+def binary_integer(content: bytes | None) -> str:
+    """Return the number that Kafka's Integer or Long deserializer would read, or "" if none."""
+    return str(int.from_bytes(content, signed=True)) if content and len(content) in (4, 8) else ""
 
 
 class RecordMasker(FieldMasker):
@@ -48,6 +54,8 @@ class RecordMasker(FieldMasker):
         self._values = values
         self._unmasked_parts: dict[FieldPath, tuple[bytes, Sequence[Header]]] = {}
         """The key and the value if they have no rule, each with the headers of the record."""
+        self.clear_integers: list[tuple[FieldPath, str]] = []
+        """The key and the headers without a rule that may be binary integers, with the numbers."""
 
     def mask_record(self, record: Record, rules: Sequence[MaskRule], topic: str) -> Record:
         """Return the masked record. Raises UsageError, which names its offset."""
@@ -83,17 +91,19 @@ class RecordMasker(FieldMasker):
         value = mask_or_raise(record.value, initial_searches("value", rules), "value")
         return Record(value, key, headers or (), record.timestamp, record.offset)
 
-    def fields_of_unmasked_part(self, path: FieldPath) -> list[tuple[FieldPath, str]]:
-        """Return the texts of the fields of a key or value that has no rule at all. The list is
-        empty for any other path, and if the part cannot be decoded."""
+    def list_unmasked_part(self, path: FieldPath) -> FieldMasker | None:
+        """Return a masker that has listed the fields of a key or value that has no rule at all.
+        Return None for any other path, and if the part cannot be decoded."""
         if path not in self._unmasked_parts:
-            return []
+            return None
         content, headers = self._unmasked_parts[path]
         lister = FieldMasker(self._pseudonyms, lists_fields=True)
-        with contextlib.suppress(MaskingError, ValueError, RecursionError):
+        try:
             decoded = self._decode_with_schema(content, headers, path == ("key",))
             lister.mask_value(decoded.value if decoded else json_text.parse(content), [], path)
-        return lister.clear_texts
+        except (MaskingError, ValueError, RecursionError):
+            return None
+        return lister if lister.clear_texts or lister.clear_names else None
 
     def _mask_part(
         self,
@@ -107,6 +117,8 @@ class RecordMasker(FieldMasker):
             self.note_unmasked(path, content and content.decode(errors="replace"))
             if content and len(path) == 1:
                 self._unmasked_parts[path] = (content, headers)
+            if path != ("value",) and (digits := binary_integer(content)):
+                self.clear_integers.append((path, digits))
         if not searches or not content:
             return content
         whole = rule.rule if rule else None
@@ -142,7 +154,8 @@ class RecordMasker(FieldMasker):
         elif content == b"null":
             return content
         why = "it is not a JSON object and names no schema, so it has no fields to mask"
-        raise MaskingError(why)
+        hint = f'{toml_key(path)} = "text" in place of the rules for its fields, to mask all of it'
+        raise MaskingError(why, hint)
 
     def _decode_with_schema(
         self, content: bytes, headers: Sequence[Header], is_key: bool
@@ -164,18 +177,51 @@ class RecordMasker(FieldMasker):
     def _mask_and_encode(
         self, decoded: DecodedValue, searches: list[RulePathSearch], path: FieldPath
     ) -> bytes:
-        try:
-            return decoded.encode_replacement(self.mask_value(decoded.value, searches, path))
-        except InvalidValue:
-            # The error's message quotes the record, so the cause is found by trying each rule.
-            pass
-        hint = "another kind for this field, such as digits, date, null, keep or constant:VALUE"
-        for tried_searches in ([], *([search] for search in searches)):
+        def fits(value: object) -> bool:
             try:
-                decoded.encode_replacement(self.mask_value(decoded.value, tried_searches, path))
+                decoded.encode_replacement(value)
             except InvalidValue:
-                if not tried_searches:
-                    raise MaskingError(f"it does not fit schema {decoded.id}") from None
-                why = f"schema {decoded.id} does not allow the result of {tried_searches[0].rule}"
-                raise MaskingError(why, hint) from None
-        raise MaskingError(f"schema {decoded.id} does not allow the result of the rules", hint)
+                return False
+            return True
+
+        masked = self.mask_value(decoded.value, searches, path)
+        with contextlib.suppress(InvalidValue):
+            return decoded.encode_replacement(masked)
+        # The error's message quotes the record, so the cause is found by trying each field.
+        if not fits(decoded.value):
+            raise MaskingError(f"it does not fit schema {decoded.id}")
+        field = _refused_field(fits, decoded.value, masked, path)
+        rules = {place: rule for rule, place in self.elsewhere.items()} | self.masked
+        outer_paths = (field[:end] for end in range(len(field), 0, -1))
+        rule = next((rules[outer] for outer in outer_paths if outer in rules), None)
+        why = f"schema {decoded.id} does not allow the result of {rule or 'the rules'}"
+        kinds = "digits, date, null or constant:VALUE"
+        if rule and len(rule.path) == len(field) and field in self.masked:
+            raise MaskingError(why, f"another kind for this field, such as keep, {kinds}")
+        hint = f'{toml_key(field, is_quoted=True)} = "keep", or a kind that fits, such as {kinds}'
+        raise MaskingError(f"{why} in {path_text(field)}", hint)
+
+
+def _refused_field(
+    fits: Callable[[object], bool], old: object, new: object, path: FieldPath
+) -> FieldPath:
+    """Return the innermost field whose change from `old` to `new` is enough to break the schema.
+    `fits` says whether the schema allows a value at `path`."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        for name in old:
+
+            def fits_field(item: object, name: str = name) -> bool:
+                return fits({**old, name: item})
+
+            if new[name] != old[name] and not fits_field(new[name]):
+                inner = path if isinstance(old, TaggedUnionValue) else (*path, name)
+                return _refused_field(fits_field, old[name], new[name], inner)
+    elif isinstance(old, list) and isinstance(new, list):
+        for index, new_item in enumerate(new):
+
+            def fits_item(item: object, index: int = index) -> bool:
+                return fits([*old[:index], item, *old[index + 1 :]])
+
+            if new_item != old[index] and not fits_item(new_item):
+                return _refused_field(fits_item, old[index], new_item, path)
+    return path

@@ -6,78 +6,140 @@ it finds something does `find_repeats` need the list of all fields.
 
 from __future__ import annotations
 
-import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
+from urllib.parse import unquote_plus
 
-from kcluster.basics.wording import printable
-from kcluster.tools.copy.masks.records import RecordMasker
-from kcluster.tools.copy.masks.rules import FieldPath, MaskRule, path_text
+from kcluster.tools.copy.masks.records import RecordMasker, binary_integer
+from kcluster.tools.copy.masks.rules import INTEGER, FieldPath, MaskRule, path_text, toml_key
 from kcluster.wire.records.batches import Record
 
-LENGTH_MIN: Final = 8
-VARIETY_MIN: Final = 5
-"""A distinctive value has at least so many characters, and so many different ones."""
+LENGTH_MIN: Final = 6
+VARIETY_MIN: Final = 3
+"""A value with fewer characters, or with fewer different ones, is never a repeat."""
+DISTINCTIVE_LENGTH_MIN: Final = 8
+DISTINCTIVE_VARIETY_MIN: Final = 5
 
-_COMMON: Final = re.compile(r"[^\W\d]+|-?\d+\.\d+|\d{4}-\d\d-\d\d([T ].*)?")
-"""A single word, an amount with a fraction, or a date."""
+_COMMON: Final = re.compile(
+    r"-?\d+\.\d+|\d{4}-\d\d-\d\d([T ].*)?|unknown|undefined|default|anonymous", re.IGNORECASE
+)
+"""An amount with a fraction, a date or a placeholder."""
+_WORD: Final = re.compile(r"[^\W\d]+")
 
 
 class Repeat(NamedTuple):
-    """A place without a rule that has a value which `rule` masks in the same record."""
+    """A place that has a value in clear which a rule masks in the same record."""
 
-    path: FieldPath
-    rule: MaskRule
-    mask_key: str
-    keep_key: str
-    """The keys in the rule file with which to mask or to keep the place. A key or value without any
-    rule is kept as a whole, since a rule for a field would have it written anew."""
-
-    @property
-    def text(self) -> str:
-        return f"{path_text(self.path)} has no rule, and repeats a value that {self.rule} masks"
-
-    @property
-    def hint(self) -> str:
-        kind = self.rule.kind if self.rule.kind in ("email", "name", "uuid", "digits") else "text"
-        keep = f'{self.keep_key} = "keep"'
-        return f'{self.mask_key} = "{kind}", or {keep} if it may stay readable'
+    text: str
+    hint: str
 
 
-def is_distinctive(text: str) -> bool:
-    """Whether two fields are unlikely to have this value by chance."""
+def is_uncommon(text: str) -> bool:
+    """Whether a key or a header is unlikely to equal this value by chance."""
     return len(text) >= LENGTH_MIN and len(set(text)) >= VARIETY_MIN and not _COMMON.fullmatch(text)
 
 
+def is_distinctive(text: str) -> bool:
+    """Whether any field is unlikely to contain this value by chance."""
+    is_varied = len(text) >= DISTINCTIVE_LENGTH_MIN and len(set(text)) >= DISTINCTIVE_VARIETY_MIN
+    return is_varied and not (_WORD.fullmatch(text) or _COMMON.fullmatch(text))
+
+
 def may_repeat(masked: Record, replaced: Mapping[str, MaskRule]) -> bool:
-    """Whether a masked record may still have one of the distinctive values in `replaced`."""
-    if not (texts := list(filter(is_distinctive, replaced))):
+    """Whether `find_repeats` may find one of the values in `replaced` in a masked record."""
+    if not (texts := list(filter(is_uncommon, replaced))):
         return False
-    parts = (masked.key, masked.value, *(content for _, content in masked.headers))
-    data = b"\n".join(filter(None, parts))
-    # An escape of JSON can hide a text, and the binary encoding of a schema can hide a number.
-    if b"\\" in data or (b"\0" in data and any(map(str.isdecimal, texts))):
+    labels = [masked.key, *(content for _, content in masked.headers)]
+    if any(binary_integer(content) in replaced for content in labels):
         return True
-    return any(text.encode(errors="replace") in data for text in texts)
+    return _may_contain(labels, texts) or _may_contain(
+        [masked.value], filter(is_distinctive, texts)
+    )
+
+
+def _may_contain(parts: list[bytes | None], texts: Iterable[str]) -> bool:
+    data = b"\n".join(filter(None, parts))
+    if not data or not (needles := [text.casefold() for text in texts]):
+        return False
+    # An escape of JSON can hide a text, and the binary encoding of a schema can hide a number.
+    if b"\\" in data or (b"\0" in data and any(map(str.isdecimal, needles))):
+        return True
+    readings = _readings(data.decode(errors="replace"))
+    return any(needle in reading for reading in readings for needle in needles)
 
 
 def find_repeats(masker: RecordMasker) -> Iterator[Repeat]:
     """Yield the repeats in the record that `masker` has masked with `lists_fields`."""
-    replaced = {text: rule for text, rule in masker.replaced.items() if is_distinctive(text)}
+    replaced = {text: rule for text, rule in masker.replaced.items() if is_uncommon(text)}
     if not replaced:
         return
+    equal = {text.casefold(): rule for text, rule in replaced.items()}
+    inside = {text.casefold(): rule for text, rule in replaced.items() if is_distinctive(text)}
+
+    def repeated_rule(clear_text: str, *, may_equal: bool) -> MaskRule | None:
+        for reading in _readings(clear_text):
+            if may_equal and reading in equal:
+                return equal[reading]
+            for text, rule in inside.items():
+                if text in reading and _has_whole(reading, text):
+                    return rule
+        return None
+
     whole_parts = {rule.path for rule in masker.found_rules if not rule.path[1:]}
+    # A key or value without any rule is kept as a whole, since a rule for a field would have it
+    # written anew. So each entry begins with the place to keep.
+    names: list[tuple[FieldPath | None, FieldPath, str]] = []
+    names += [(None, *entry) for entry in masker.clear_names]
+    fields: list[tuple[FieldPath, FieldPath, str]] = []
     for path, clear_text in masker.clear_texts:
-        fields = masker.fields_of_unmasked_part(path)
-        for field_path, field_text in fields or [(path, clear_text)]:
-            for text, rule in replaced.items():
-                if text in field_text and _has_whole(field_text, text):
-                    has_rule = path[:1] in whole_parts
-                    mask_key = _toml_key(field_path, part_has_rule=has_rule)
-                    yield Repeat(
-                        field_path, rule, mask_key, _toml_key(path, part_has_rule=has_rule)
-                    )
+        if part := masker.list_unmasked_part(path):
+            names += [(path, *entry) for entry in part.clear_names]
+            fields += [(path, *entry) for entry in part.clear_texts]
+        else:
+            fields.append((path, path, clear_text))
+
+    # Nothing else is reported inside these maps, because a path could quote the masked value.
+    maps: list[FieldPath] = []
+    for kept_part, path, name in names:
+        if not _is_within(path, maps) and (rule := repeated_rule(name, may_equal=False)):
+            maps.append(path)
+            yield _map_key_repeat(path, rule, kept_part)
+    for kept_path, path, text in fields:
+        rule = repeated_rule(text, may_equal=path[0] != "value")
+        if rule and not _is_within(path, maps):
+            is_quoted = path[:1] in whole_parts
+            kind = rule.kind if rule.kind in ("email", "name", "uuid", "digits") else "text"
+            mask = f'{toml_key(path, is_quoted=is_quoted)} = "{kind}"'
+            yield _field_repeat(path, rule, mask, toml_key(kept_path, is_quoted=is_quoted))
+    for path, number in masker.clear_integers:
+        if rule := replaced.get(number):
+            yield _field_repeat(path, rule, f'{toml_key(path)} = "{INTEGER}"', toml_key(path))
+
+
+def _field_repeat(path: FieldPath, rule: MaskRule, mask: str, keep_key: str) -> Repeat:
+    text = f"{path_text(path)} has no rule, and repeats a value that {rule} masks"
+    return Repeat(text, f'{mask}, or {keep_key} = "keep" if it may stay readable')
+
+
+def _map_key_repeat(path: FieldPath, rule: MaskRule, kept_part: FieldPath | None) -> Repeat:
+    text = f"a map key in {path_text(path)} repeats a value that {rule} masks"
+    key = toml_key(path if path[1:] else (*path, "*"), is_quoted=True)
+    keep_key = toml_key(kept_part) if kept_part else key
+    keep = f'{keep_key} = "keep" if the whole map may stay readable'
+    hint = f'{key} = "null", or {keep}' if path[1:] else keep
+    return Repeat(f"{text}, and rules do not change map keys", hint)
+
+
+def _is_within(path: FieldPath, outer_paths: list[FieldPath]) -> bool:
+    return any(path[: len(outer)] == outer for outer in outer_paths)
+
+
+def _readings(text: str) -> list[str]:
+    """Return a text without case, both as it is and with URL encoding undone."""
+    if "%" in text or "+" in text:
+        return [text.casefold(), unquote_plus(text).casefold()]
+    return [text.casefold()]
 
 
 def _has_whole(outer: str, text: str) -> bool:
@@ -85,11 +147,5 @@ def _has_whole(outer: str, text: str) -> bool:
     # Binary data can have any byte in front of a text, such as its length.
     if not outer.isprintable() and not text.isdecimal():
         return True
-    return re.search(rf"(?<![0-9A-Za-z]){re.escape(text)}(?![0-9A-Za-z])", outer) is not None
-
-
-def _toml_key(path: FieldPath, *, part_has_rule: bool) -> str:
-    if part_has_rule:  # TOML allows "value.id" next to `value`, but not value.id.
-        path = (".".join(path[:2]), *path[2:])
-    names = (name if re.fullmatch(r"[\w-]+", name, re.ASCII) else json.dumps(name) for name in path)
-    return printable(".".join(names))
+    edge = "[0-9]" if text.isdecimal() else "[0-9a-z]"
+    return re.search(rf"(?<!{edge}){re.escape(text)}(?!{edge})", outer) is not None

@@ -8,12 +8,15 @@ header.user = "name"
 
 from __future__ import annotations
 
+import itertools
+import json
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from kcluster.basics.user_files import read_toml
+from kcluster.basics.user_files import read_toml, read_toml_text
 from kcluster.basics.wording import printable
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.tools.copy.masks.pseudonyms import KINDS
@@ -58,6 +61,16 @@ def path_text(path: FieldPath) -> str:
     return printable(".".join(path))
 
 
+def toml_key(path: FieldPath, *, is_quoted: bool = False) -> str:
+    """Return the key of a rule for `path`. TOML allows "value.id" next to a rule for `value`, but
+    not value.id, so `is_quoted` joins the leading names."""
+    if is_quoted:
+        leading = list(itertools.takewhile(lambda name: "." not in name, path))
+        path = (".".join(leading), *path[len(leading) :])
+    names = (name if re.fullmatch(r"[\w-]+", name, re.ASCII) else json.dumps(name) for name in path)
+    return printable(".".join(names))
+
+
 def read_rules(file: Path) -> list[MaskRule]:
     """Return the rules in their order, but the rules with `*` first, so that the others override
     them. Raises UsageError for a wrong file."""
@@ -66,7 +79,7 @@ def read_rules(file: Path) -> list[MaskRule]:
         return InvalidInput(printable(f"{file}: {what}"), printable(why))
 
     rules = []
-    for topics, table in read_toml(file).items():
+    for topics, table in _read_tables(file).items():
         if not isinstance(table, dict):
             why = "rules follow a line such as [orders]"
             raise rule_error(f"{topics} belongs to no topic", why)
@@ -88,6 +101,20 @@ def read_rules(file: Path) -> list[MaskRule]:
         why = 'a rule is value.email = "email", after a line like [orders]'
         raise rule_error("it has no rule", why)
     return sorted(rules, key=lambda rule: ("*" not in rule.topics, "*" not in rule.path))
+
+
+def _read_tables(file: Path) -> dict[str, Any]:
+    try:
+        return read_toml(file)
+    except InvalidInput as error:
+        if "Cannot overwrite a value" in error.why:
+            keys = re.findall(r"^[ \t]*([\w.-]+)[ \t]*=", read_toml_text(file), re.MULTILINE)
+            known = set(keys)
+            for key in keys:
+                if known.intersection(key[: dot.start()] for dot in re.finditer(r"\.", key)):
+                    hint = f'"{key}" in quotes, as an object around this field has a rule too'
+                    raise InvalidInput(error.what, error.why, hint) from None
+        raise
 
 
 def _flatten_table(table: dict[str, Any], *keys: str) -> Iterator[tuple[tuple[str, ...], Any]]:
