@@ -104,7 +104,7 @@ def test_a_command_that_deletes_nothing_in_that_cluster_runs(line: str) -> None:
     [
         ("-X retention.ms=999", 1),
         ("-X cleanup.policy=compact", 1),
-        ("--delete-config retention.ms", 1),
+        ("-X retention.ms=soon", 1),
         ("-X retention.ms=1001", 0),
         ("-X retention.ms=-1", 0),
         ("-X max.message.bytes=1", 0),
