@@ -345,10 +345,12 @@ def committed(
     return {tp: part.committed_offset for tp, part in parts.items()}
 
 
-def fetch_group_offsets(group: str) -> Operation[FetchedOffsets]:
-    """Return the committed offsets of a group, with their metadata. Raises ApiError for an error of
-    the whole group."""
-    code, parts = yield from _send_offset_fetch(group, None, require_stable=False)
+def fetch_group_offsets(
+    group: str, partitions: list[TopicPartition] | None = None
+) -> Operation[FetchedOffsets]:
+    """Return the committed offsets of a group, with their metadata, for these partitions or for
+    all. Raises ApiError for an error of the whole group."""
+    code, parts = yield from _send_offset_fetch(group, partitions, require_stable=False)
     raise_for_error(code, None, f"group {group}")
     return parts
 

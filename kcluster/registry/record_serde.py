@@ -153,6 +153,10 @@ def _fetch_or_register_schema(
                 note(f"{file.path} is registered as version {file.version} of {file.subject}")
             name = file.subject
             version = file.version
+    elif os.path.lexists(name) and path.is_file() and name not in client.subjects():
+        why = f"the name of a schema file must end in one of {', '.join(ENDINGS)}"
+        hint = "rename the file, for example to " + path.with_suffix(".avsc").name + " for Avro"
+        raise InvalidInput(f"the type of the schema in {name} is unknown", why, hint)
     return find_version(client, name, version)
 
 

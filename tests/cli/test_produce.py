@@ -38,7 +38,17 @@ def read(file: Path, *, checks_format: bool = True) -> list[tuple[int, bytes]]:
         pytest.param('[{"a": 1},\n' + '{"a": 2},\n' * 200 + "3]", "is a JSON document", id="long"),
         ('{"topic":"t","partition":0,"offset":0,"value":"x"}\n', "is an export"),
         ('{"topic":"t","partition":0,"offset":0,"value_base64":"/w=="}\n', "is an export"),
+        ('{"a": 1,\n "b": 2}', "is a JSON document"),
+        pytest.param('{"a": 1,\n "b": "' + "x" * 3000 + '"}', "is a JSON document", id="long end"),
         ("\n tea\n\x02ab", "is binary"),
+        ("\x08\x01\x12\x03ada", "is binary"),
+        ("\n\x08Lovelace", "is binary"),
+        ("1\x01ada\x01x\x02y\n\x01bob\x01z\n", ""),
+        ("\x01ada\x01x\n", ""),
+        ("8=FIX.4.2\x019=5\x0135=0\x01\n", ""),
+        ("loading 1\x082\n", ""),
+        ("\x1ea\x1fb\x1cc\x1d\n", ""),
+        ('{"a": 1}\n{"b": 2}', ""),
         ('[{"a": 1}, {"a": 2}]', ""),
         ('{"key": "k", "value": 1}\n', ""),
         ('{"topic":"t","partition":0,"offset":0,"value":"x","error":"late"}\n', ""),
@@ -61,6 +71,16 @@ def test_input_in_another_format_is_refused_unless_it_is_named_as_lines(
     lines = enumerate(text.encode().splitlines(), 1)
     assert read(file, checks_format=not refusal) == [(at, line) for at, line in lines if line]
     assert capsys.readouterr().err == ""
+
+
+@pytest.mark.parametrize(("content", "works"), [(b"\n\3ada", True), (b"\2a\n\xff", False)])
+def test_binary_input_is_offered_as_lines_only_if_it_can_be_decoded(
+    content: bytes, works: bool, tmp_path: Path
+) -> None:
+    (file := tmp_path / "a.bin").write_bytes(content)
+    with pytest.raises(InvalidInput, match="is binary") as caught:
+        read(file)
+    assert ("-i lines" in caught.value.hint) == works
 
 
 def test_an_export_is_refused_as_the_value_too(capsys: pytest.CaptureFixture[str]) -> None:

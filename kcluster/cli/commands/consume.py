@@ -218,7 +218,7 @@ def consume(
     exit_at_end |= until is not None
     default_start = "start" if exit_at_end or text is not None else "end"
     position = position_parser.parse_position(default_start if start is None else start)
-    end = None if until is None else _parse_until(until, position)
+    end = None if until is None else _parse_until(until, position, has_group=group is not None)
 
     client = None
     decoder = None
@@ -289,13 +289,15 @@ def consume(
             raise
 
 
-def _parse_until(text: str, start: OffsetSpec) -> OffsetSpec:
-    """Raise InvalidInput if no record can be between `start` and this position."""
+def _parse_until(text: str, start: OffsetSpec, *, has_group: bool) -> OffsetSpec:
+    """Raise InvalidInput if no record can be between `start` and this position. A group may have
+    offsets, to which `start` does not apply."""
     example = "kcluster consume TOPIC --from 100 --until 200"
     until = position_parser.parse_position(text, example)
     sign = -1 if until.place is OffsetSpecType.LAST else 1
     is_reversed = until.place is start.place and sign * until.value < sign * start.value
-    if is_reversed or start.place is OffsetSpecType.END or until.place is OffsetSpecType.START:
+    is_empty = is_reversed or start.place is OffsetSpecType.END
+    if (is_empty and not has_group) or until.place is OffsetSpecType.START:
         raise InvalidInput("--until is not after --from", "no record can be between them", example)
     return until
 

@@ -260,6 +260,7 @@ def produce(
                 session.read_chunk,
                 checks_format=checks_format,
                 has_delimiter=delimiter is not None,
+                has_schema=schema is not None,
             )
         else:
             lines = [[(1, os.fsencode(value))]]
@@ -382,9 +383,19 @@ def _with_decoded_check(
     return parse_and_check
 
 
+def _parse_jsonl(line: bytes, number: int) -> InputRecord | None:
+    try:
+        return parse_record(line, number) if line.strip() else None
+    except InvalidInput as error:
+        if b'"value' in line:
+            raise
+        why = f"{error.why}; if each line is a value, leave out -i jsonl"
+        raise InvalidInput(error.what, why, error.hint) from None
+
+
 def _make_line_parser(input_format: InputFormat, delimiter: bytes | None) -> Parse:
     if input_format is InputFormat.JSONL:
-        return lambda line, number: parse_record(line, number) if line.strip() else None
+        return _parse_jsonl
     if delimiter is None:
         return lambda line, number: InputRecord(number, line)
 

@@ -29,7 +29,12 @@ BEGINNING_BYTES = 1024
 does not make the log binary."""
 
 TEXT_BYTES = b"\a\t\n\v\f\r\x1b" + bytes(range(0x20, 0x7F)) + bytes(range(0x80, 0x100))
-"""The bytes of text in UTF-8. Other control characters are a sign of binary data."""
+"""The bytes of text in UTF-8 without control characters."""
+
+BINARY_FIRST_BYTES = range(0x02, 0x1B)
+"""A binary message usually begins with a small tag or length, as in Protobuf and Avro. Text with
+control characters, such as Hive rows or FIX messages, begins with a printable character, an escape
+or a separator."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +106,7 @@ def read_lines(
     *,
     checks_format: bool,
     has_delimiter: bool = False,
+    has_schema: bool = False,
 ) -> Iterator[Lines]:
     """Yield the lines of each chunk of the input, as soon as it arrives.
 
@@ -112,15 +118,20 @@ def read_lines(
         chunk = b"" if stream.file is None else read_chunk(stream.file.fileno())
         is_last = not chunk
         lines = reader.feed(chunk, is_last=is_last)
-        if checks_format and (filled := [line for line in lines if line.strip()]):
-            checks_format = False
+        if checks_format:
+            filled = [line for line in lines if line.strip()]
+            if not filled and reader.problem is not None:
+                # A Protobuf message often begins with a newline byte, which is not an empty record.
+                raise reader.problem
+            unfinished = reader.peek_unfinished_line(BEGINNING_BYTES)
             if not has_delimiter:
-                unfinished = reader.peek_unfinished_line(BEGINNING_BYTES)
-                _check_is_text(stream.name, b"\n".join([*filled, unfinished]))
-            _check_are_values(stream.name, filled)
-        elif checks_format and reader.problem is not None:
-            # A Protobuf message often begins with a newline byte, which is not an empty record.
-            raise reader.problem
+                beginning = b"\n".join([*lines, unfinished])
+                _check_is_text(stream.name, beginning, is_decodable=reader.problem is None)
+            if filled:
+                checks_format = False
+                if (unfinished := reader.peek_unfinished_line(LINE_BYTES_MAX)).strip():
+                    filled.append(unfinished)
+                _check_are_values(stream.name, filled, has_schema=has_schema)
         numbered = list(enumerate(lines, number + 1))
         number += len(lines)
         if stream.skips_empty_lines:
@@ -147,16 +158,25 @@ def parse_blocks(chunks: Iterable[Lines], parse: Parse, size: int) -> Iterator[l
             yield block
 
 
-def _check_is_text(source: str, content: bytes) -> None:
-    if content[:BEGINNING_BYTES].translate(None, TEXT_BYTES):
+def _check_is_text(source: str, content: bytes, *, is_decodable: bool) -> None:
+    has_controls = bool(content[:BEGINNING_BYTES].translate(None, TEXT_BYTES))
+    if has_controls and content[0] in BINARY_FIRST_BYTES:
         why = "it has control characters, and each newline byte in it would end a record"
-        raise InvalidInput(f"{source} is binary", why, f"{USE_WHOLE}; {USE_BINARY}")
+        hint = f"{USE_WHOLE}; {USE_BINARY}" + (f"; {USE_LINES}" if is_decodable else "")
+        raise InvalidInput(f"{source} is binary", why, hint)
 
 
-def _check_are_values(source: str, lines: Sequence[bytes]) -> None:
+def _check_are_values(source: str, lines: Sequence[bytes], *, has_schema: bool) -> None:
     if record_checks.is_json_document(lines):
-        why = "each of its lines would become a record; jq -c '.[]' splits an array into lines"
-        raise InvalidInput(f"{source} is a JSON document", why, f"{USE_WHOLE}; {USE_LINES}")
+        what = f"{source} is a JSON document"
+        why = "each of its lines would become a record"
+        split = "jq -c '.[]' splits an array into lines"
+        if not has_schema:
+            raise InvalidInput(what, f"{why}; {split}", f"{USE_WHOLE}; {USE_LINES}")
+        if lines[0].lstrip().startswith(b"["):
+            hint = f"{split}, one for each record; --whole is for a schema that describes the array"
+            raise InvalidInput(what, why, hint)
+        raise InvalidInput(what, why, "--whole encodes all of it as one record")
     check_is_no_export(source, lines[0])
 
 

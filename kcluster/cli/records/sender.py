@@ -163,15 +163,15 @@ class ProduceSession:
                 self._poll(INPUT_CHECK_MS)
         return os.read(descriptor, CHUNK_BYTES)
 
-    def wait_for_topic(self, records: Sequence[InputRecord]) -> int:
-        """Wait until the producer knows the topic, which it creates if necessary. Return the number
-        of its partitions, or 0 if the topic is refused.
+    def wait_for_topic(self, records: Sequence[InputRecord]) -> None:
+        """Wait until the producer knows the topic, which it creates if necessary, or until the
+        topic is refused.
 
         If an error or Ctrl-C ends the wait, `records` are reported as not acknowledged, because
         they were read and will not be sent."""
         try:
             timeout_ms = self.settings.delivery_timeout_ms
-            return self.producer._await_partition_count(self.topic, timeout_ms)
+            self.producer._await_partition_count(self.topic, timeout_ms)
         except BaseException:
             self._sent += len(records)
             raise

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -11,11 +11,13 @@ from msgspec.structs import replace
 
 from kcluster.basics.command_hints import command_with_name, runnable
 from kcluster.basics.partitions import parse_partition_name
-from kcluster.basics.wording import duration_text, format_duration, pluralize
+from kcluster.basics.wording import duration_text, format_duration
 from kcluster.cli.framework import output
 from kcluster.cli.records.sender import ProduceSession, may_be_seconds
 from kcluster.client.admin import Admin, connect_admin
 from kcluster.client.transport.connect import ConnectionTarget
+from kcluster.client_core import operations as ops
+from kcluster.client_core.results import NewTopic
 from kcluster.errors import ApiError, ErrorCode, InvalidInput
 from kcluster.text_formats.jsonl import InputRecord
 from kcluster.text_formats.record_checks import age_limit_ms
@@ -41,8 +43,9 @@ class TargetTopic:
         self._at = at
         self._session = session
         self._is_created = False
-        self._partition_count: int | None = None
-        """None until a record needs the topic, and 0 if the topic is refused."""
+        self._is_missing = False
+        """Whether the topic did not exist when its retention was looked up."""
+        self._has_awaited_topic = False
         self._has_noted_placement = False
         self._has_looked_up_retention = False
         self._retention_ms: int | None = None
@@ -68,13 +71,14 @@ class TargetTopic:
 
     def prepare_block(self, records: list[InputRecord], partition: int | None) -> list[InputRecord]:
         """Return the records as they are to be sent. `partition` is that of -p. Raises InvalidInput
-        if the topic's retention would delete one of them at once."""
+        if the topic's retention would delete one of them at once. That check comes first, so that
+        it refuses the first block without creating the topic."""
         has_partitions = any(record.partition is not None for record in records)
-        has_timestamps = any(record.timestamp_ms is not None for record in records)
-        if self._partition_count is None and (has_partitions or has_timestamps):
-            self._partition_count = self._session.wait_for_topic(records)
-        if has_timestamps and self._partition_count:
-            self._check_ages(records)
+        if any(record.timestamp_ms is not None for record in records):
+            self._check_ages(records, has_partitions=has_partitions)
+        if has_partitions and not self._has_awaited_topic:
+            self._has_awaited_topic = True
+            self._session.wait_for_topic(records)
         if not (has_partitions and self._is_created):
             return records
         # An export does not say how many partitions its source has. With any other number, a later
@@ -88,13 +92,12 @@ class TargetTopic:
             )
         return [replace(record, partition=None) for record in records]
 
-    def _check_ages(self, records: Sequence[InputRecord]) -> None:
+    def _check_ages(self, records: Sequence[InputRecord], *, has_partitions: bool) -> None:
         if not self._has_looked_up_retention:
             self._has_looked_up_retention = True
             # A user who may write to a topic often may not read its configs.
             with suppress(ApiError), connect_admin(self._brokers, LOOKUP_MS) as admin:
-                configs = {config.name: config.value for config in admin.configs(self._name)}
-                self._retention_ms = age_limit_ms(configs)
+                self._retention_ms = age_limit_ms(self._read_configs(admin))
         if self._retention_ms is None:
             return
         now_ms = time.time_ns() // 1_000_000
@@ -106,18 +109,31 @@ class TargetTopic:
             why = f"it is {age} old, and the retention of topic {self._name} is {retention}"
             if may_be_seconds(record.timestamp_ms):
                 why += "; timestamps are in milliseconds, and this one may be in seconds"
-            if self._is_created and record.partition is not None:
-                why += f"; {self._advice_on_partitions()}"
-            hint = command_with_name("topic config", self._name, f" -X retention.ms=-1{self._at}")
             what = f"retention would delete the record in line {record.number} at once"
-            raise InvalidInput(what, why, hint)
+            raise self._retention_error(what, why, has_partitions=has_partitions)
 
-    def _advice_on_partitions(self) -> str:
-        """The next import finds an existing topic, so it keeps the partition numbers of its
-        lines."""
-        count = pluralize(self._partition_count or 0, "partition")
-        command = runnable(command_with_name("topic alter", self._name, f" -p N{self._at}"))
-        return f"the topic now exists with {count}, and needs as many as its source ({command})"
+    def _read_configs(self, admin: Admin) -> Mapping[str, str | None]:
+        """Return the configs that the topic has, or would get if it were created."""
+        if _has_topic(admin, self._name):
+            return {config.name: config.value for config in admin.configs(self._name)}
+        self._is_missing = True
+        topic = NewTopic(self._name, 1, -1, {})
+        return admin.do(ops.create_topics([topic], validate_only=True))[0].configs or {}
+
+    def _retention_error(self, what: str, why: str, *, has_partitions: bool) -> InvalidInput:
+        """Return the error, with the commands after which the same import is correct."""
+
+        def command(name: str, options: str = "") -> str:
+            return command_with_name(f"topic {name}", self._name, f"{options}{self._at}")
+
+        keep = " -X retention.ms=-1"
+        is_missing = self._is_missing and not self._is_created
+        if not (self._has_noted_placement or (has_partitions and is_missing)):
+            return InvalidInput(what, why, command("create" if is_missing else "config", keep))
+        # The next import finds an existing topic, so it keeps the partition numbers of its lines.
+        why += "; in the command below, replace N with the number of partitions of the source topic"
+        hint = command("create", f" -p N{keep}")
+        return InvalidInput(what, why, hint if is_missing else f"{command('delete')} && {hint}")
 
 
 def _has_topic(admin: Admin, name: str) -> bool:

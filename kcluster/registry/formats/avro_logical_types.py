@@ -77,11 +77,12 @@ def from_text(name: str, node: AvroType, text: str) -> int | bytes:
         return UUID(text).bytes
     if name == "decimal":
         return _encode_decimal(node, text)
+    # `fromisoformat` takes eight digits for a date, and any character after them for a separator.
+    is_number = name != "date" and re.fullmatch(r"[+-]?\d+(?:[.,]\d*)?Z?", text.strip())
+    if is_number or re.match(r"\d{8}[^T ]", text):
+        raise ValueError("write a number without quotes, or ISO 8601 text with its separators")
     if name == "date":
         return (date.fromisoformat(text) - _EPOCH.date()).days
-    if re.fullmatch(r"[+-]?\d+(?:[.,]\d*)?Z?", text.strip()):
-        # `fromisoformat` would take the first eight digits for a year, a month and a day.
-        raise ValueError("write a number without quotes, or ISO 8601 text with its separators")
     digits = _FRACTION_DIGITS[name.rpartition("-")[2]]
     fraction = re.search(r"(?<=:\d\d:\d\d)[.,](\d+)", text)
     if fraction:

@@ -41,6 +41,20 @@ class CopyFingerprint(msgspec.Struct, frozen=True, array_like=True):
     label: str
 
 
+class SettingsOfCopy(msgspec.Struct):
+    """The metadata before the first checkpoint, which is also a part of `OffsetCheckpoints`."""
+
+    settings: list[str]
+
+    @staticmethod
+    def parse(text: str | None) -> list[str] | None:
+        """Return the settings in the metadata of an offset, or None if it names none."""
+        try:
+            return msgspec.json.decode(text or "", type=SettingsOfCopy).settings
+        except msgspec.DecodeError:
+            return None
+
+
 class OffsetCheckpoints(msgspec.Struct, omit_defaults=True):
     origin: CopyFingerprint
     sources: list[int]
@@ -50,6 +64,8 @@ class OffsetCheckpoints(msgspec.Struct, omit_defaults=True):
     """The time that `RecordSelection.since_ms` had in the first run."""
     overtaken: int = 0
     """How many offsets the source has deleted before they were copied."""
+    settings: list[str] | None = None
+    """The cleanup settings that a copy has made on the topic; see `taken_settings`."""
 
     @staticmethod
     def parse(text: str | None) -> OffsetCheckpoints | None:

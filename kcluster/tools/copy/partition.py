@@ -27,6 +27,7 @@ from kcluster.tools.copy.checkpoints import (
     SAVE,
     CopyFingerprint,
     OffsetCheckpoints,
+    SettingsOfCopy,
     fingerprint,
 )
 from kcluster.tools.copy.reading import RangeReader, RecordFilter, has_committed_records
@@ -107,6 +108,8 @@ class PartitionCopy:
         self._keeps_up = False
         """Whether the copy follows the source, and reached the source's end with its last read."""
         self._bytes_max = BATCH_BYTES_MAX
+        self._settings: list[str] | None = None
+        """The settings that were stored with the loaded offset. The first checkpoint keeps them."""
         self._saved = (-1, -1)
         self._saved_ms = 0
         self._in_doubt: tuple[int, int, int] | None = None
@@ -178,7 +181,7 @@ class PartitionCopy:
         No record is written before that.
         """
         self.checkpoints = OffsetCheckpoints(
-            self._fingerprint(), [start], [self._target_end], since_ms
+            self._fingerprint(), [start], [self._target_end], since_ms, settings=self._settings
         )
         self._saved = (-1, -1)
         yield from self._save_checkpoints()
@@ -199,7 +202,9 @@ class PartitionCopy:
 
         Otherwise raise `OperationError`, unless the target is empty.
         """
-        saved = OffsetCheckpoints.parse((yield self.target.submit(LOAD, self.tp)).metadata)
+        metadata = (yield self.target.submit(LOAD, self.tp)).metadata
+        self._settings = SettingsOfCopy.parse(metadata)
+        saved = OffsetCheckpoints.parse(metadata)
         origin = self._fingerprint()
         if saved is not None and saved.origin == origin:
             if saved.next_target_offset > self._target_end:

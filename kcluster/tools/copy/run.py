@@ -32,6 +32,7 @@ from kcluster.errors import (
     UsageError,
 )
 from kcluster.registry.client import RequestFailed
+from kcluster.registry.values import ValueDecoder
 from kcluster.tools.copy import acls, groups
 from kcluster.tools.copy.groups import SourceGroupOffsets
 from kcluster.tools.copy.masks.masking import NO_STRICT, MaskWarning, TopicMasker
@@ -117,7 +118,8 @@ class ClusterCopy:
         self._acls: list[Acl] = []
         rule_file = request.mask
         self._masks = None if rule_file is None else TopicMasker(Path(rule_file), source.registry)
-        self._id_check = self._plan_id_check()
+        self._id_decoder = self._plan_id_check()
+        self._id_checks: dict[str, SchemaIdCheck] = {}
         with contextlib.ExitStack() as stack, _as_usage_error("the copy cannot be planned"):
             self._source = stack.enter_context(connect_admin(source.brokers))
             self._target = stack.enter_context(connect_admin(target.brokers))
@@ -213,21 +215,21 @@ class ClusterCopy:
             for plan in plans
             if plan.refusal
         ]
-        taken_ids: dict[str, CopyProblem] = {}
+        if (decoder := self._id_decoder) is not None:
+            self._id_checks |= {plan.name: SchemaIdCheck(decoder) for plan in plans}
 
         def try_record(name: str, record: Record) -> None:
             if self._masks is not None and self._masks.mask_function(name):
                 self._masks.dry_run_on_record(name, record)
-            if self._id_check is not None and name not in taken_ids:
-                try:
-                    self._id_check.check_record(record)
-                except UsageError as error:
-                    taken_ids[name] = CopyProblem(name, f"{error.what}: {error.why}", error.hint)
+            if id_check := self._id_checks.get(name):
+                id_check.add_to_sample(record)
 
         with self._open_record_copier([plan for plan in plans if not plan.refusal]) as records:
             foreign = records.find_foreign_records()
             records.sample_topics(try_record)
-        refusals += taken_ids.values()
+        for plan in plans:
+            if (id_check := self._id_checks.get(plan.name)) and (error := id_check.sample_error()):
+                refusals.append(CopyProblem(plan.name, f"{error.what}: {error.why}", error.hint))
         for finding in foreign:
             if finding.tp.topic not in reasons:
                 reasons[finding.tp.topic] = finding.text
@@ -257,16 +259,16 @@ class ClusterCopy:
             else:
                 warnings.append(CopyProblem(warning.topic, warning.text, warning.hint))
 
-    def _plan_id_check(self) -> SchemaIdCheck | None:
-        """Return the check of schema ids if the copy needs it. The check decodes every batch, so it
-        is left out for a target without schemas."""
+    def _plan_id_check(self) -> ValueDecoder | None:
+        """Return the decoder for the check of schema ids if the copy needs it. The check decodes
+        every batch, so it is left out for a target without schemas."""
         registry = self._to.registry
         if registry is None or self._from.registry is not None or not self._request.schemas:
             return None
         with contextlib.suppress(RequestFailed):  # The check reports this if a record has an id.
             if not registry.request_as(list[str], "GET", "/subjects?deleted=true"):
                 return None
-        return SchemaIdCheck(registry)
+        return ValueDecoder(registry, is_patient=True)
 
     def _plan_schemas(self) -> SchemaCopy | None:
         source_registry = self._from.registry
@@ -348,7 +350,7 @@ class ClusterCopy:
     def _change_function(self, name: str) -> Callable[[Record], Record] | None:
         """Return the function that checks and masks a record of this topic, if it needs one."""
         mask = self._masks.mask_function(name) if self._masks else None
-        if (id_check := self._id_check) is None:
+        if (id_check := self._id_checks.get(name)) is None:
             return mask
 
         def check_and_mask(record: Record) -> Record:

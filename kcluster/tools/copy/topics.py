@@ -6,10 +6,9 @@ which settings it refuses.
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import time
-from collections.abc import Callable, Container, Iterator, Mapping
+from collections.abc import Callable, Container, Mapping
 from typing import Final, TypeVar
 
 import msgspec
@@ -21,9 +20,8 @@ from kcluster.client.replication_factors import ReplicaCounts
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import Operation, Pause
 from kcluster.client_core.results import Config, CreatedTopic, NewTopic, Topic
-from kcluster.errors import DENIALS, RETRIABLE, ApiError, ErrorCode
-from kcluster.tools.copy import topic_configs
-from kcluster.tools.copy.checkpoints import GROUP
+from kcluster.errors import RETRIABLE, ApiError, ErrorCode
+from kcluster.tools.copy import taken_settings, topic_configs
 from kcluster.tools.copy.request import CopyRequest
 from kcluster.tools.copy.topic_configs import (
     CLEANUP_DEFAULTS,
@@ -65,6 +63,8 @@ class TopicPlan(msgspec.Struct):
     settings_unprotected: Values = {}
     """The target refuses these settings. Without them, its cleanup may delete records that the
     source keeps. So the topic gets no retention and no compaction."""
+    settings_taken: Values = {}
+    """The settings that the target's topic has from an earlier copy."""
     notes: list[str] = []
     refusal: str = ""
     """Why the topic cannot be copied."""
@@ -222,6 +222,8 @@ class TargetTopics:
             plan.notes.append(_data_loss_warning(plan.settings_unprotected, "refuses"))
             after |= {name: during[name] for name in (POLICY, *RETENTION) if name in during}
         own_values = {name: present[name] for name in topic_level_names - overrides.keys()}
+        if own_values:
+            plan.settings_taken = taken_settings.load(self._target, plan.name, own_values)
         self._refuse_deleting_more(plan, own_values, present, after)
         plan.notes += [
             f"{name} changes from {present[name]} to {after[name]} in the target"
@@ -235,12 +237,12 @@ class TargetTopics:
         self, plan: TopicPlan, own_values: Values, before: Values, after: Values
     ) -> None:
         """Refuse the topic if a change of `own_values` lets it delete more. These are the settings
-        that were made on the target's topic, and about which -X says nothing."""
+        that were made on the target's topic, and about which -X says nothing. Those that an
+        earlier copy has made go on following the source."""
         after = {name: value for name, value in after.items() if value != UNKNOWN}
         changed = topic_configs.settings_deleting_more(before, after)
-        names = [name for name in changed if name in own_values]
-        # After its first write, the topic has the settings that the copy has made.
-        if not names or plan.refusal or self._has_begun(plan):
+        names = [name for name in changed if name in own_values and name not in plan.settings_taken]
+        if not names or plan.refusal:
             return
         after = CLEANUP_DEFAULTS | after
         changes = ", ".join(f"{name} from {before[name]} to {after[name]}" for name in names)
@@ -248,12 +250,6 @@ class TargetTopics:
         keep = " ".join(f"-X {name}={before[name]}" for name in names)
         change = " ".join(f"-X {name}={after[name]}" for name in names)
         plan.refusal_hint = f"{keep} to keep the target's settings, or {change} to change them"
-
-    def _has_begun(self, plan: TopicPlan) -> bool:
-        """Whether a copy has written to the target's topic before."""
-        with _ignoring_denials():
-            return TopicPartition(plan.name, 0) in self._target.committed(GROUP)
-        return False
 
     def _accepted_settings(self, plan: TopicPlan, values: Values) -> Values:
         """Return the settings that the target allows. The plan gets a note about the others."""
@@ -326,16 +322,21 @@ class TargetTopics:
         configs = plan.settings_during
         if not plan.partitions_before:
             self._target.create_topic(plan.name, plan.partitions, plan.replicas, configs)
-        elif configs:
-            self._target.alter_configs(plan.name, configs)
+        else:
+            self._save_taken_settings(plan, plan.settings_taken, configs, plan.settings)
+            if configs:
+                self._target.alter_configs(plan.name, configs)
         if 0 < plan.partitions_before < plan.partitions:
             self._target.add_partitions(plan.name, plan.partitions)
         self._target.do(_wait_for_leaders(plan))
-        if not (plan.partitions_before and self._has_begun(plan)):
-            # If the copy is interrupted before its first checkpoint, this offset tells the next run
-            # that the topic's settings are those of a copy.
-            with _ignoring_denials():
-                self._target.commit(GROUP, {TopicPartition(plan.name, 0): 0})
+        if not plan.partitions_before:
+            self._save_taken_settings(plan, configs, plan.settings)
+
+    def _save_taken_settings(self, plan: TopicPlan, *stages: Values) -> None:
+        """Tell the next run which settings are the copy's, wherever this run is interrupted. A
+        setting that -X names is the user's."""
+        texts = [taken_settings.cleanup_texts(values, self._request.config) for values in stages]
+        taken_settings.save(self._target, plan.name, set[str]().union(*texts))
 
     def grow_topic(self, plan: TopicPlan, count: int) -> None:
         """Add partitions to the target's topic until it has `count`, as in the source."""
@@ -369,6 +370,8 @@ class TargetTopics:
         if not lacking:
             refused |= _try_settings(retention, alter_configs)
             lacking = self._ineffective_settings(plan, list(retention), refused)
+        if not lacking:
+            self._save_taken_settings(plan, plan.settings)
         values |= policy | retention
         notes = [
             f"the target refuses {name}={values[name] or UNKNOWN}: {_error_text(error)}"
@@ -411,16 +414,6 @@ class TargetTopics:
                 if not lacking:
                     _raise_if_temporary(error)
         return lacking
-
-
-@contextlib.contextmanager
-def _ignoring_denials() -> Iterator[None]:
-    """Ignore that this user may not use GROUP. The copy of the records reports it with a hint."""
-    try:
-        yield
-    except ApiError as error:
-        if error.code not in DENIALS:
-            raise
 
 
 def _data_loss_warning(values: Values, verb: str) -> str:

@@ -59,7 +59,8 @@ def test_a_group_commits_nothing_beyond_the_range(cluster: LiveCluster, numbers:
     [committed] = witness.committed([TopicPartition(numbers, 0)], 30)
     witness.close()
     assert committed.offset == 4
-    assert consume(numbers, f"-g {numbers} -e") == "456789"
+    assert consume(numbers, f"-g {numbers} --from end --until 6") == "45"
+    assert consume(numbers, f"-g {numbers} -e") == "6789"
 
 
 @pytest.mark.parametrize("options", ["--from 5 --until 4", "--until 5 --share workers"])

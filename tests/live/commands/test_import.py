@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
+import re
+import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
 import confluent_kafka
 import pytest
 
+from kcluster import Cluster
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
 from tests.support.registry import served
@@ -129,3 +132,49 @@ def test_a_key_is_checked_unless_an_option_replaces_it(
     file.write_text(json.dumps({**line, "key_decoded": {"age": 42}}))
     assert "--key-schema" in import_file(topic, file, source)[1]
     assert import_file(topic, file, source, "-k", "ada")[0] == 0
+
+
+@pytest.fixture(scope="module")
+def week_cluster(live_home: Path) -> Iterator[Cluster]:
+    """A cluster whose new topics keep records for a week."""
+    with Cluster(1, {"log.retention.ms": 604_800_000}) as cluster:
+        yield cluster
+
+
+@pytest.mark.parametrize("recent", [0, 5000])
+def test_an_old_export_keeps_its_partitions_after_the_hint_on_retention(
+    week_cluster: Cluster, recent: int, tmp_path: Path
+) -> None:
+    topic = f"old{recent}"
+    lines = [{"key": f"k{n % 6}", "value": "v", "partition": n % 6} for n in range(recent + 6)]
+    lines[recent]["timestamp"] = 1_600_000_000_000
+    file = tmp_path / "export.jsonl"
+    file.write_text("".join(f"{json.dumps(line)}\n" for line in lines))
+    words = ["produce", topic, "-c", week_cluster.name, "-i", "jsonl", "--file", str(file)]
+    refused = kcluster(*words)
+    assert (refused.returncode, "was created" in refused.stderr) == (2, recent > 0)
+    [hint] = re.findall("try: (.*)", refused.stderr)
+    for command in hint.replace("-p N", "-p 6").split(" && "):
+        result = kcluster(*shlex.split(command)[1:])
+        assert result.returncode == 0, result.stderr
+    assert kcluster(*words).returncode == 0
+    stored = week_cluster.topic(topic).records()
+    assert len(stored) == len(lines)
+    assert all(record.key == b"k%d" % record.partition for record in stored)
+
+
+def test_the_hints_for_a_file_of_plain_json_name_what_works(
+    topic: str, source: served.Registry, tmp_path: Path
+) -> None:
+    def produce(schema: Path, *words: str) -> str:
+        options = ["--registry", source.url, "--file", str(file), "--schema", str(schema)]
+        return kcluster("produce", topic, "-c", "live", *options, *words).stderr
+
+    (file := tmp_path / "payments.json").write_text(json.dumps([{"cents": 1}], indent=2))
+    (schema := tmp_path / "payment.avro").write_text(json.dumps(PAYMENT))
+    assert "payment.avsc" in produce(schema)
+    schema = schema.rename(schema.with_suffix(".avsc"))
+    assert "try: jq -c '.[]'" in produce(schema)
+    file.write_text('{"cents": 1}\n')
+    assert "leave out -i jsonl" in produce(schema, "-i", "jsonl")
+    assert "error" not in produce(schema)

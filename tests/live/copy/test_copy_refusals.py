@@ -116,7 +116,7 @@ def test_an_id_of_the_target_is_refused_if_the_registry_of_the_source_is_unknown
 def test_numbers_and_free_ids_pass_and_a_taken_id_outside_the_sample_stops_the_copy(
     source: Cluster, target: Cluster
 ) -> None:
-    numbers = [(1).to_bytes(4), (1).to_bytes(8), (1 << 24).to_bytes(8), (10**12).to_bytes(8)]
+    numbers = [(1).to_bytes(4), (1).to_bytes(8), (10**12).to_bytes(8)]
     harmless = [*numbers, b"\0\0\0\0\x63\x54"] * (RECORDS_MAX // 4)
     write(source, "numbers", [*harmless, b"\0\0\0\0\1\x54", *harmless])
     with pytest.raises(CheckFailed) as caught:
@@ -149,3 +149,41 @@ def test_old_records_are_refused_until_the_target_keeps_them(
     assert caught.value.hint.startswith("-X retention.ms=-1 keeps them")
     target.copy("old", source=source, config={"retention.ms": -1})
     assert len(target.topic("old").records()) == 1
+
+
+def test_the_sample_tells_longs_from_records_of_the_same_size(
+    source: Cluster, target: Cluster
+) -> None:
+    write(source, "longs", [number.to_bytes(8) for number in (25198593, 5, 1767000000000)])
+    target.copy("longs", source=source.bootstrap)
+    assert len(target.topic("longs").records()) == 3
+    write(source, "short", [b"\0\0\0\0\1\2aT"])
+    with pytest.raises(UsageError, match="nothing was copied"):
+        target.copy("short", source=source.bootstrap)
+
+
+def test_settings_that_x_has_kept_are_not_replaced_by_a_later_copy(
+    source: Cluster, target: Cluster
+) -> None:
+    kept = {"cleanup.policy": "compact", "retention.ms": "-1"}
+    write(source, "kept", [b"1"], key=b"k")
+    options = [f"-X{name}={value}" for name, value in kept.items()]
+    ok("topic", "create", "kept", "-p", "1", "-c", target.name, *options)
+    for _ in range(2):
+        with pytest.raises(UsageError) as caught:
+            target.copy("kept", source=source)
+        assert caught.value.hint.startswith("-X cleanup.policy=compact -X retention.ms=-1 to keep")
+        target.copy("kept", source=source, config=kept)
+
+
+def test_only_the_settings_that_a_copy_has_made_follow_the_source(
+    source: Cluster, target: Cluster
+) -> None:
+    write(source, "follows", [])
+    for retention_ms in (9_000_000, 8_000_000):
+        ok("topic", "config", "follows", "-c", source.name, f"-Xretention.ms={retention_ms}")
+        target.copy("follows", source=source)
+    ok("topic", "config", "follows", "-c", target.name, "-Xretention.ms=-1")
+    with pytest.raises(UsageError) as caught:
+        target.copy("follows", source=source)
+    assert "retention.ms from -1 to 8000000" in caught.value.why

@@ -18,3 +18,11 @@ def test_a_timestamp_of_digits_needs_no_quotes(name: str, digits: str) -> None:
         schema.encode(digits)
     assert schema.encode(int(digits)) == AvroSchema('"long"', {}).encode(int(digits))
     assert schema.decode(schema.encode("2026-01-01T12:00:00")).startswith("2026-01-01T12:")
+
+
+@pytest.mark.parametrize("text", ["1790010112000+00:00", "17900101+00:00", "1790010112000-0500"])
+def test_digits_with_a_time_zone_are_no_date(text: str) -> None:
+    schema = AvroSchema(json.dumps({"type": "long", "logicalType": "timestamp-millis"}), {})
+    with pytest.raises(InvalidValue, match="without quotes"):
+        schema.encode(text)
+    assert schema.encode("20260101T120000+00:00") == schema.encode("2026-01-01T12:00:00Z")

@@ -11,7 +11,8 @@ import pytest
 from kcluster.client_core.admin import Pause
 from kcluster.client_core.results import Config, Offset, Partition, Topic
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.tools.copy import topic_configs
+from kcluster.tools.copy import taken_settings, topic_configs
+from kcluster.tools.copy.checkpoints import OffsetCheckpoints
 from kcluster.tools.copy.request import CopyRequest
 from kcluster.tools.copy.topics import TargetTopics, TopicPlan
 from kcluster.wire.messages import create_topics as ct
@@ -45,14 +46,9 @@ class Cluster:
         self.ignores = options.get("ignores")
         self.has_old_format = options.get("has_old_format")
         self.history: list[dict[str, str]] = []
-        self.progress: dict[Any, int] = {}
+        self.metadata = ""
+        """The metadata of the offset that the copy has committed."""
         self.first_recent_offset = options.get("old_records", 0)
-
-    def committed(self, _group: str) -> dict[Any, int]:
-        return self.progress
-
-    def commit(self, _group: str, offsets: dict[Any, int]) -> None:
-        self.progress |= offsets
 
     def broker_ids(self) -> list[int]:
         return [1]
@@ -129,6 +125,15 @@ class Cluster:
             {config.name: config.value for config in request.resources[0].configs}, is_new=False
         )
         return ac.IncrementalAlterConfigsResponse(responses=[ac.AlterConfigsResourceResponse()])
+
+
+@pytest.fixture(autouse=True)
+def metadata_in_the_fake_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
+    def commit(target: Cluster, _topic: str, _offset: int, metadata: str) -> None:
+        target.metadata = metadata
+
+    monkeypatch.setattr(taken_settings, "_fetch_metadata", lambda target, _: target.metadata)
+    monkeypatch.setattr(taken_settings, "_commit", commit)
 
 
 def copied(source: Any, target: Any) -> str:
@@ -274,7 +279,16 @@ def test_the_settings_of_an_interrupted_copy_are_not_taken_for_those_of_the_owne
     target: Any = Cluster()
     TargetTopics(source, target, CopyRequest()).prepare_topic(planned(source, target))
     assert target.own == {"retention.ms": "-1"}
+    TargetTopics(source, target, CopyRequest()).prepare_topic(planned(source, target))
     assert (copied(source, target), target.own) == ("", {})
+
+
+def test_the_settings_of_a_copy_that_0_7_0_began_follow_the_source() -> None:
+    target = Cluster({"retention.ms": "-1"})
+    target.metadata = '{"origin":["a","b","c"],"sources":[0,5],"targets":[0,5]}'
+    assert (copied(Cluster({}), target), target.own) == ("", {})
+    checkpoints = OffsetCheckpoints.parse(target.metadata)
+    assert checkpoints and (checkpoints.sources, checkpoints.settings) == ([0, 5], [])
 
 
 def test_records_that_retention_would_delete_at_once_are_refused_until_x_decides() -> None:
