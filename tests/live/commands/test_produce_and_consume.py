@@ -211,7 +211,7 @@ def test_consume_names_a_topic_that_is_missing_and_waits_for_it(cluster: LiveClu
     assert result.stderr.splitlines() == [
         "error: there is no topic paymets",
         "similar names: payments",
-        "try: kcluster consume payments --from start -e -c live",
+        "try: kcluster consume payments -e -c live",
     ]
     for words in ([], ["-g", "paymets"]):
         waiting = subprocess.Popen(
