@@ -195,7 +195,8 @@ def _repair_hint(path: Path) -> str:
         effect = (
             "which turns off retention and compaction and turns on --auth scram and --acls, because"
             " the earlier settings are unknown; then start the cluster with all the options that"
-            " it had, or with --no-auth --no-acls if it was open"
+            " it had, or with --no-auth --no-acls if it was open, and turn retention on again as"
+            " docs/reference/directories.md in kcluster's repository says"
             ' (for --like-kafka 3.9, add "like_kafka":"3.9" to the file)'
         )
     defaults = msgspec.to_builtins(ClusterFile(""))
@@ -203,7 +204,7 @@ def _repair_hint(path: Path) -> str:
     replacement = {name: value for name, value in fields if value != defaults[name]}
     return (
         f"to keep the data, run `{write_command(path, replacement)}`, {effect};"
-        f" to delete the cluster instead, run `rm -r {shlex.quote(str(directory))}`"
+        f" to delete the cluster and its snapshots instead, run `rm -r {shlex.quote(str(directory))}`"
     )
 
 

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import abc
 import enum
+import os
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Literal, NamedTuple, assert_never
@@ -145,6 +146,8 @@ def require_own_project(directory: Path, command: CommandLine) -> None:
         return
     files = " and ".join(command.other_projects)
     hint = f"add -c {cluster} to delete that data anyway"
+    if os.environ.get("KCLUSTER_CLUSTER") == cluster:
+        hint = f"unset KCLUSTER_CLUSTER, or {hint}"
     if command.project_cluster is not None:
         hint = (
             f"add -c {command.project_cluster} for the cluster of this project,"

@@ -36,11 +36,13 @@ class SavedCluster(msgspec.Struct, frozen=True, omit_defaults=True):
     registry_password_file: str = ""
     is_read_only: bool = False
     """Whether nothing can be changed through this name."""
+    brokers: list[str] = []
+    """For a read-only name, the addresses that its brokers advertised when it was saved."""
 
     def options(self) -> dict[str, Any]:
         """The options that are set, without the address."""
         values: dict[str, Any] = msgspec.to_builtins(self)
-        others = ("bootstrap", "is_read_only")
+        others = ("bootstrap", "is_read_only", "brokers")
         return {name: value for name, value in values.items() if name not in others}
 
     def to_json(self) -> bytes:

@@ -88,8 +88,8 @@ def restore(
     records. The command warns of each such group, and still exits with 0.
 
     All processes restart with the data, the brokers, the settings and the clock of the snapshot;
-    only what kcluster up sets stays as it is, so its retention applies to the restored records.
-    Brokers that did not run when it was saved stay down.
+    only what kcluster up sets stays as it is. Brokers that did not run when it was saved stay down.
+    The cluster must be running.
 
     If records of a topic have passed their retention time since the save, the topic gets
     retention.ms=-1, so that the brokers keep them.

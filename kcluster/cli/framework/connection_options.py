@@ -303,7 +303,9 @@ def _save_cluster(
 ) -> None:
     """Check that the cluster is reachable, then save its address and connection options under the
     name in `save_request`, for later use with -c."""
+    from kcluster.basics.addresses import format_address
     from kcluster.cli.framework import output
+    from kcluster.client.admin import connect_admin
     from kcluster.supervisor_client import find, saved_clusters
     from kcluster.supervisor_client.cluster_file import has_cluster
     from kcluster.supervisor_client.directories import cluster_directory, is_data_missing
@@ -320,6 +322,10 @@ def _save_cluster(
             saved_clusters.require_writable(cluster, "--save", hint)
     target.connect().close()
     values = _security_values(cluster) | _registry_values(cluster, url)
+    if save_request.is_read_only:
+        with connect_admin(target) as admin:
+            brokers = admin.cluster().brokers
+        values["brokers"] = [format_address(broker.host, broker.port) for broker in brokers]
     if "registry" in values:
         from kcluster.registry.client import split_url_credentials
 

@@ -14,7 +14,9 @@ def read_only_name_at(bootstrap: str) -> str | None:
     Host names are compared as they are written, and are not resolved."""
     for name in saved_names():
         saved = read_saved_cluster(name)
-        if saved and saved.is_read_only and _addresses(saved.bootstrap) & _addresses(bootstrap):
+        if saved is None or not saved.is_read_only:
+            continue
+        if _addresses(",".join([saved.bootstrap, *saved.brokers])) & _addresses(bootstrap):
             return name
     return None
 

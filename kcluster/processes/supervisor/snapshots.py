@@ -246,7 +246,8 @@ class SnapshotCommands:
 def _retention_warning(topics: list[str]) -> str:
     return (
         f"retention.ms is now -1 for {', '.join(topics)}, because records have passed the retention"
-        " time since the snapshot was saved, and the brokers would have deleted them"
+        " time since the snapshot was saved, and the brokers would have deleted them; kcluster topic"
+        " config sets it again"
     )
 
 

@@ -182,6 +182,15 @@ def test_ls_shows_read_only_names_and_forget_frees_them(run: Run, broker: Secure
     assert read_only() == ["test"]
 
 
+def test_the_advertised_address_of_a_read_only_name_is_read_only(
+    run: Run, broker: SecureBroker
+) -> None:
+    saved = json.loads(saved_cluster_file("prod").read_bytes())
+    saved["read_only"]["bootstrap"] = "balancer.invalid:9092"
+    saved_cluster_file("prod").write_text(json.dumps(saved))
+    assert "the read-only name prod" in run(f"topic create a -b {broker.address}")[1]
+
+
 @pytest.mark.extended
 def test_a_change_names_the_saved_cluster_on_standard_error(
     run: Run,
