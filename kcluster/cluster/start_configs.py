@@ -15,6 +15,7 @@ Only a value of the first kind may make the cluster delete more records.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
@@ -23,7 +24,12 @@ import msgspec
 from kcluster.config.brokers import BROKER_SETTINGS
 from kcluster.config.deletion import deleting_changes
 from kcluster.config.removed_settings import RENAMED
-from kcluster.config.startup_settings import canonical_name, env_to_kafka_name, parse_settings
+from kcluster.config.startup_settings import (
+    canonical_name,
+    env_to_kafka_name,
+    parse_settings,
+    reset_weakens_security,
+)
 from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.cluster_file import ClusterFile
 from kcluster.supervisor_client.option_names import check_start_configs
@@ -90,16 +96,29 @@ def merge_configs(spec: ClusterSpec, project: Project | None) -> StartConfigs:
         explicit_source = defaults_source = PROGRAM
         read_sources = {path, PROGRAM}
 
+    if path:  # The file of a project that was moved counts as this one.
+        sources = previous.option_sources.values()
+        read_sources |= {old for old in sources if old.startswith("/") and not os.path.lexists(old)}
+
     configs = StartConfigs(dict(previous.options), dict(previous.option_sources))
     configs.remove(unset_names)
     configs.remove([name for name, source in configs.sources.items() if source in read_sources])
     earlier_typed = [name for name, source in configs.sources.items() if source == TYPED]
+    # Earlier releases stored no sources, so a config that protects the cluster may have been typed.
+    earlier_typed += [
+        name
+        for name, value in configs.options.items()
+        if name not in configs.sources and reset_weakens_security(name, value)
+    ]
     configs.override(table, path)
     configs.override(_without(given, explicit_names), defaults_source)
     for name in earlier_typed:
         if name not in explicit_names:
             _keep_typed_config(configs, name, previous, spec)
     configs.override(explicit, explicit_source)
+    for name in explicit_names.intersection(earlier_typed):
+        if _only(parse_settings(explicit).options, {name}) == _only(previous.options, {name}):
+            configs.sources[name] = TYPED  # A program that repeats the value does not take it over.
     if configs.options != previous.options or table or given:
         _validate(configs, canonical_names([*table, *given]))
 

@@ -34,6 +34,9 @@ FIRST_PORT: Final = 19092
 SETTINGS_COPY: Final = ".kcluster_settings"
 """The second copy of cluster.json, from which a damaged or missing file is repaired."""
 
+KEPT_TOPICS_FILE: Final = ".kcluster_kept_topics"
+"""In the coordinator's directory, the topics whose retention a restore has turned off."""
+
 _KEEP_ALL_RECORDS: Final = {
     "log.retention.ms": "-1",
     "log.cleanup.policy": "",
@@ -204,7 +207,8 @@ def _repair_hint(path: Path) -> str:
     replacement = {name: value for name, value in fields if value != defaults[name]}
     return (
         f"to keep the data, run `{write_command(path, replacement)}`, {effect};"
-        f" to delete the cluster and its snapshots instead, run `rm -r {shlex.quote(str(directory))}`"
+        " to delete the cluster and its snapshots instead,"
+        f" run `rm -r {shlex.quote(str(directory))}`"
     )
 
 
@@ -220,6 +224,13 @@ def _strictest_cluster_file(directory: Path) -> ClusterFile:
         options=_KEEP_ALL_RECORDS | ({"ssl.client.auth": "required"} if has_tls else {}),
         security=Security(has_tls=has_tls, mechanisms=parse_mechanisms("scram"), has_acls=True),
     )
+
+
+def topics_kept_by_restore(directory: Path) -> list[str]:
+    try:
+        return (directory / "coordinator" / KEPT_TOPICS_FILE).read_text(errors="replace").split()
+    except OSError:
+        return []
 
 
 def brokers_with_data(directory: Path) -> list[BrokerEntry]:

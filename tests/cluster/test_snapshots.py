@@ -9,6 +9,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any, Self
 
 import msgspec
@@ -324,6 +325,36 @@ def test_a_cluster_without_a_responding_broker_is_restored(cluster: Cluster, fau
     assert kcluster(cluster, fault, "--all").returncode == 0
     assert warnings_of(kcluster(cluster, "snapshot", "restore", snapshot)) == []
     assert [record.value for record in cluster.topic("orders").records()] == [b"before"]
+
+
+@pytest.mark.extended
+def test_a_restore_keeps_what_the_saving_cluster_kept_and_the_next_start_accepts_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path / "home"))
+    file = Path("kcluster.toml")
+    file.write_text("[topics.old]")
+    Path("old.jsonl").write_text('{"value": "tea", "timestamp": 1700000000000}')
+
+    def run(line: str) -> str:
+        result = commands.kcluster(*line.split())
+        assert result.returncode == 0, result.stderr
+        return result.stdout + result.stderr
+
+    try:
+        run("up -d -n 1 --any-port -X log.retention.ms=-1")
+        run("produce old -i jsonl --file old.jsonl")
+        run("snapshot save one")
+        run("down")
+        run("up -d -n 1 --any-port --fresh -c dev")
+        assert "retention.ms is now -1 for old" in run("snapshot restore one")
+        file.write_text('[topics.old]\nconfig = {"retention.ms" = 4000}')
+        assert "keeps retention.ms=-1 from the restore" in run("up -d")
+        run("topic cleanup")
+        assert run("consume old -e").startswith("tea")
+    finally:
+        commands.kcluster("down", "--force")
 
 
 @pytest.mark.extended

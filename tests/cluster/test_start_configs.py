@@ -107,3 +107,29 @@ def test_a_start_cannot_both_set_and_unset_a_config() -> None:
     with pytest.raises(InvalidInput, match="cannot both name"):
         start(FOREVER, unset=["log.retention.ms"])
     assert start(FOREVER, unset=["log.retention.bytes"]).config == FOREVER
+
+
+def test_a_program_that_repeats_a_typed_config_does_not_take_it_over() -> None:
+    start(MTLS)
+    start(MTLS, reader="python")
+    assert start(reader="python").config == MTLS
+
+
+def test_a_file_does_not_loosen_a_config_of_an_earlier_release(tmp_path: Path) -> None:
+    workdir = running_cluster()
+    workdir.cluster.options = dict(MTLS)
+    workdir.release()
+    file = tmp_path / "kcluster.toml"
+    file.write_text('[brokers]\nconfig = {"ssl.client.auth" = "none"}')
+    spec = start(file=file)
+    assert spec.config == MTLS
+    assert "stays" in spec.kept_config_warnings[0]
+
+
+def test_a_moved_project_still_drops_its_configs(tmp_path: Path) -> None:
+    old = tmp_path / "old.toml"
+    old.write_text('[brokers]\nconfig = {"num.partitions" = 3}')
+    assert start(file=old).config == PARTITIONS
+    new = old.rename(tmp_path / "new.toml")
+    new.write_text("")
+    assert start(file=new).config == {}

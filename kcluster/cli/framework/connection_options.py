@@ -8,6 +8,7 @@ Their callbacks store the values here, since one process runs one command. A sav
 
 from __future__ import annotations
 
+import contextlib
 import functools
 from collections.abc import Mapping
 from pathlib import Path
@@ -131,8 +132,11 @@ def broker_target(cluster: str, bootstrap: str | None) -> ConnectionTarget:
         return to
     from kcluster.cli.framework.read_only_addresses import read_only_name_at
 
-    name = read_only_name_at(to.where)
-    return to if name is None else _apply_read_only(to, name)
+    # A damaged saved name stops no reading. `read_only_guard` has reported it to any other command.
+    with contextlib.suppress(UsageError):
+        if (name := read_only_name_at(to.where)) is not None:
+            return _apply_read_only(to, name)
+    return to
 
 
 def _apply_read_only(target: ConnectionTarget, name: str) -> ConnectionTarget:

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import cached_property, partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from kcluster.basics.command_hints import runnable
@@ -30,7 +31,7 @@ from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, Cluste
 from kcluster.core.metadata.quotas import CLIENT_ID, USER
 from kcluster.core.metadata.topic_names import metric_name
 from kcluster.errors import ApiError, Unhealthy, UsageError
-from kcluster.supervisor_client.cluster_file import ClusterFile
+from kcluster.supervisor_client.cluster_file import ClusterFile, topics_kept_by_restore
 
 if TYPE_CHECKING:
     from kcluster.client.admin import Admin
@@ -334,11 +335,17 @@ class ProjectPlan:
         wanted = dict(project.configs[name].items() - present.items())
         changes = {}
         described = admin.configs(name) if wanted else ()
+        kept_topics = topics_kept_by_restore(Path(self._cluster_file.directory)) if wanted else []
         for config in described:
             if (value := wanted.get(config.name)) is None:
                 continue
             if is_empty or not could_delete_more_records(config.name, config.value or "", value):
                 changes[config.name] = value
+            elif (config.name, config.value) == ("retention.ms", "-1") and name in kept_topics:
+                self._warn(
+                    f"topic {name} keeps retention.ms=-1 from the restore of a snapshot, because"
+                    f" {value} would delete its records"
+                )
             else:
                 why = f"{config.name}={config.value}, and {value} could delete its records"
                 note_unfixable_difference(why, "config", config.name)

@@ -49,10 +49,12 @@ from kcluster.processes.datadir.snapshot_sizes import FILE_NAME as SIZES_FILE
 from kcluster.processes.datadir.snapshot_sizes import record_segment_sizes, require_intact_replicas
 from kcluster.processes.servers.shutdown_marker import BOOT_ID_FILE
 from kcluster.supervisor_client.cluster_file import (
+    KEPT_TOPICS_FILE,
     BrokerEntry,
     brokers_with_data,
     read_cluster,
     security_dir,
+    topics_kept_by_restore,
     write_command,
 )
 from kcluster.supervisor_client.deletion import DeletionPermit
@@ -98,6 +100,9 @@ class Snapshot(msgspec.Struct, frozen=True):
     like_kafka: str = ""
     """The Kafka release that the cluster imitated, as in cluster.json. `up --fresh` keeps the
     snapshots, and may choose another release."""
+    retention: dict[str, str] | None = None
+    """The broker configs `log.retention.*` and `log.cleanup.policy` with which the cluster was
+    started. None in the snapshots of earlier releases."""
 
 
 # --- names and lists ----------------------------------------------------------------------
@@ -329,6 +334,9 @@ def commit_restore(cluster_dir: Path, kept_topics: Sequence[str] = ()) -> None:
         make_directory(next_dir / COORDINATOR_NAME / METADATA)
         for name, content in files.items():
             replace_file(next_dir / COORDINATOR_NAME / name, content)
+        if kept_topics:
+            names = sorted({*topics_kept_by_restore(next_dir), *kept_topics})
+            replace_file(saved / KEPT_TOPICS_FILE, "\n".join(names).encode())
         next_dir.rename(cluster_dir / SNAPSHOTS / _READY)
     _finish_restore(cluster_dir)
 

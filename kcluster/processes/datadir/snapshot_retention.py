@@ -6,6 +6,7 @@ for such a topic. It does so in the restored metadata, before any broker starts.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
@@ -17,42 +18,54 @@ from kcluster.core.metadata.metadata_log import MetadataLog
 from kcluster.core.turn import Turn
 from kcluster.errors import RemoteProtocolError
 from kcluster.observe.files.checked_replica import ReadOnlyFiles
-from kcluster.processes.datadir.snapshot_files import COORDINATOR_NAME
+from kcluster.processes.datadir.snapshot_files import COORDINATOR_NAME, Snapshot
 from kcluster.supervisor_client.entries import own_entries, partition_of
 from kcluster.wire.records.batches import HEADER_BYTES, read_header
 
 
-def topics_expired_between(
-    snapshot_dir: Path, options: Mapping[str, str], saved_ms: int, now_ms: int
+def retention_configs(options: Mapping[str, str]) -> dict[str, str]:
+    """Return those broker configs that decide when records expire."""
+    prefixes = ("log.retention.", "log.cleanup.policy")
+    return {name: value for name, value in options.items() if name.startswith(prefixes)}
+
+
+def topics_expired_since_save(
+    snapshot_dir: Path, snapshot: Snapshot, options: Mapping[str, str], now_ms: int
 ) -> list[str]:
-    """Return the topics with records that have expired between the real times `saved_ms` and
+    """Return the topics with records that had not expired at the save, and have at the real time
     `now_ms`. `options` are the settings with which the brokers start.
 
     Raises OSError, or CorruptLogError if the metadata of the snapshot is damaged."""
     image = MetadataLog(ReadOnlyFiles(snapshot_dir / COORDINATOR_NAME), 0).load(Turn())
-    settings = Settings(options)
+    settings_now = Settings(options)
+    settings_then = settings_now if snapshot.retention is None else Settings(snapshot.retention)
+
+    def first_kept_ms(settings: Settings, topic: str, at_ms: int) -> float:
+        """Return the write time of the oldest record that a topic keeps at this real time."""
+        config = settings.log_config(image.config_overrides(TOPIC_RESOURCE, topic))
+        if not config.applies_retention or config.retention_ms < 0:
+            return -math.inf
+        return at_ms + image.clock.ahead_ms - config.retention_ms
+
     topics = set()
     for broker_dir in own_entries(snapshot_dir, Entry.BROKER):
-        broker = broker_dir.name.rpartition("-")[2]
-        settings.dynamic = {
+        settings_now.dynamic = settings_then.dynamic = {
             **image.config_overrides(BROKER_RESOURCE, ""),
-            **image.config_overrides(BROKER_RESOURCE, broker),
+            **image.config_overrides(BROKER_RESOURCE, broker_dir.name.rpartition("-")[2]),
         }
         for replica_dir in own_entries(broker_dir, Entry.PARTITION):
             topic = partition_of(replica_dir).topic
             if topic in topics or topic not in image.topics:
                 continue
-            config = settings.log_config(image.config_overrides(TOPIC_RESOURCE, topic))
-            if not config.applies_retention or config.retention_ms < 0:
+            kept_then_ms = first_kept_ms(settings_then, topic, snapshot.saved_ms)
+            kept_now_ms = first_kept_ms(settings_now, topic, now_ms)
+            if kept_now_ms <= kept_then_ms:
                 continue
             # Retention deletes from the start of a log, and stops at a segment that has not
             # expired. So the first batch that had not expired at the save decides.
-            for written_ms in _write_times(replica_dir, image.clock):
-                expiry_ms = written_ms + config.retention_ms - image.clock.ahead_ms
-                if expiry_ms >= saved_ms:
-                    if expiry_ms < now_ms:
-                        topics.add(topic)
-                    break
+            times = _write_times(replica_dir, image.clock)
+            if next((ms for ms in times if ms >= kept_then_ms), math.inf) < kept_now_ms:
+                topics.add(topic)
     return sorted(topics)
 
 
@@ -66,5 +79,6 @@ def _write_times(replica_dir: Path, clock: ClusterClock) -> Iterator[int]:
                 except RemoteProtocolError:
                     break  # The broker was killed while it wrote this batch.
                 time_ms = header.max_timestamp
-                yield time_ms if header.is_log_append_time else clock.to_cluster_ms(time_ms)
+                if time_ms >= 0:  # The age of a batch without timestamps begins at the restore.
+                    yield time_ms if header.is_log_append_time else clock.to_cluster_ms(time_ms)
                 file.seek(header.size - HEADER_BYTES, 1)

@@ -24,7 +24,10 @@ from kcluster.basics.wording import format_duration
 from kcluster.errors import CorruptLogError, NotRunning, TimedOut, UsageError
 from kcluster.observe.event_traces import FaultEnded, Restored
 from kcluster.processes.datadir import snapshot_files as files
-from kcluster.processes.datadir.snapshot_retention import topics_expired_between
+from kcluster.processes.datadir.snapshot_retention import (
+    retention_configs,
+    topics_expired_since_save,
+)
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.supervisor_client.process_commands import process_names
 from kcluster.wire.bus import control as c
@@ -99,6 +102,7 @@ class SnapshotCommands:
             ],
             boot_id=platform.boot_id(),
             like_kafka=supervisor.workdir.cluster.like_kafka,
+            retention=retention_configs(supervisor.workdir.cluster.options),
         )
         try:
             with self._pause_all_processes():
@@ -188,7 +192,7 @@ class SnapshotCommands:
         try:
             copied = files.prepare_restore(directory, snapshot, platform.boot_id())
             await self._write_out(copied)
-            expired = topics_expired_between(copied, cluster.settings, snapshot.saved_ms, wall_ms())
+            expired = topics_expired_since_save(copied, snapshot, cluster.settings, wall_ms())
         except (OSError, CorruptLogError) as error:
             raise _snapshot_error(not_restored, error) from error
         self._require_not_stopping()
@@ -246,8 +250,8 @@ class SnapshotCommands:
 def _retention_warning(topics: list[str]) -> str:
     return (
         f"retention.ms is now -1 for {', '.join(topics)}, because records have passed the retention"
-        " time since the snapshot was saved, and the brokers would have deleted them; kcluster topic"
-        " config sets it again"
+        " time since the snapshot was saved, and the brokers would have deleted them;"
+        " `kcluster topic config` sets it again"
     )
 
 

@@ -128,3 +128,23 @@ def test_a_full_disk_is_explained(project, tmp_path, monkeypatch):
     monkeypatch.setattr(shutil, "copy2", fail)
     with pytest.raises(Unhealthy, match="cannot be copied"):
         ProjectFiles(project).copy_into(tmp_path)
+
+
+def test_the_original_of_a_copied_database_is_watched_and_that_of_a_log_is_not(project):
+    for name in ("shop.db", "out.log"):
+        (project / name).write_text("a")
+    files = ProjectFiles(project)
+    (project / "out.log").write_text("ab")
+    assert files.find_change() is None
+    (project / "shop.db").write_text("ab")
+    assert "shop.db" in files.find_change().text
+
+
+def test_without_a_repository_small_siblings_are_copied(tmp_path):
+    for name in ("p/app/app.py", "p/data/shop.csv", "p/data/README.md", "p/settings.ini"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text("a")
+    copy = ProjectFiles(tmp_path / "p/app").copy_into(tmp_path / "run")
+    (copy / "../data/shop.csv").write_text("changed")
+    assert (tmp_path / "p/data/shop.csv").read_text() == "a"
+    assert (copy / "../settings.ini").read_text() == "a"

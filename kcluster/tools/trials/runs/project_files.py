@@ -56,7 +56,9 @@ _SOURCE: Final = re.compile(
     r".*\.(py[ci]?|[cm]?[jt]sx?|java|kts?|scala|go|rs|rb|php|cs|exs?|[ch](pp)?|sh|md|sw[op])"
 )
 """These files are no data, and the user may edit them during a test."""
-_SETTINGS: Final = re.compile(r"\.env.*|.*\.(json|toml|ya?ml|mod|sum|work)")
+_DATABASES: Final = (".db", ".sqlite", ".sqlite3", ".duckdb")
+"""Such a file is watched although it is copied, because a program can reach the original through an
+absolute path or an editable install. Other originals may be logs that the user's shell writes."""
 
 
 class ProjectFiles:
@@ -88,8 +90,8 @@ class ProjectFiles:
     # --- copies and links -----------------------------------------------------------------
 
     def _add_parents(self, parents: list[Path], *, is_in_repository: bool) -> None:
-        """Add the rest of the repository. Without one, the parents may hold other projects and
-        their data, so only code and settings are added."""
+        """Add the rest of the repository. Without one, add all entries of the parents. A large one
+        is then not watched, because it may be another project that is in use."""
         way = {self._working_directory, *parents}
         entries = []
         for parent in self._working_directory.parents:
@@ -99,11 +101,8 @@ class ProjectFiles:
                 self._linked += filter(os.path.isdir, [parent / "node_modules"])
             else:
                 for path in set(_entries(parent)) - way:
-                    if not os.path.isdir(path):
-                        if _SOURCE.fullmatch(path.name) or _SETTINGS.fullmatch(path.name):
-                            entries.append(path)
-                    elif _is_dependency(path) or _has_source(path):
-                        self._linked.append(path)
+                    is_large = self._cost_bytes(path, PARENTS_COPIED_BYTES) > PARENTS_COPIED_BYTES
+                    (self._linked if is_large else entries).append(path)
         self._divide(entries, PARENTS_COPIED_BYTES)
 
     def _divide(self, entries: list[Path], budget_bytes: int) -> int:
@@ -126,10 +125,15 @@ class ProjectFiles:
                     self._link_and_watch(path)
             elif fits and os.path.isfile(path):
                 self._copied.append(path)
+                if path.suffix in _DATABASES and not any(map(_is_build, self._inner_parents(path))):
+                    self._watched += [path, Path(f"{path}-wal")]
                 budget_bytes -= costs[path] - ENTRY_BYTES
             else:
                 self._link_and_watch(path)
         return budget_bytes
+
+    def _inner_parents(self, path: Path) -> list[Path]:
+        return [parent for parent in path.parents if not self._root.is_relative_to(parent)]
 
     def _link_and_watch(self, path: Path) -> None:
         self._linked.append(path)
@@ -221,10 +225,11 @@ class ProjectFiles:
         names = sorted(os.path.relpath(path, self._working_directory) for path in changed)
         return Problem(
             f"your real data has changed during the test: {join_truncated(names, FILES_NAMED)}\n"
-            "the runs share what is too large to copy, and the program or somebody else has"
-            " written there; check that data before you try again",
-            "move that data out of the project, and let the program create it or use a small"
-            " sample; if another process writes there, stop it during the test",
+            "the runs share what is too large to copy, and what the program opens by its full"
+            " path; the program or somebody else has written there, so check that data before you"
+            " try again",
+            "let the program open a small sample by a path relative to its working directory, or"
+            " create the data itself; if another process writes there, stop it during the test",
         )
 
     def _read_versions(self) -> set[tuple[Path, int, int]]:
@@ -270,15 +275,6 @@ def _is_dependency(directory: Path) -> bool:
 
 def _is_build(directory: Path) -> bool:
     return bool(_BUILDS.fullmatch(directory.name))
-
-
-def _has_source(directory: Path, depth: int = 3) -> bool:
-    """Whether a source file is in the directory, at most `depth` levels down."""
-    entries = _entries(directory)
-    if any(_SOURCE.fullmatch(path.name) for path in entries):
-        return True
-    subdirectories = filter(os.path.isdir, entries) if depth > 1 else ()
-    return any(_has_source(path, depth - 1) for path in subdirectories)
 
 
 def _is_data(path: Path, status: os.stat_result) -> bool:
