@@ -203,6 +203,7 @@ class ApiMessage(Message, gc=False):
     def __init_subclass__(cls) -> None:
         api = _BY_NAME[cls.__name__.removesuffix("Request").removesuffix("Response")]
         cls.KEY = api.key
+        cls.KIND = "request" if cls.__name__.endswith("Request") else "response"
         cls.VERSIONS = vars(cls).get("VERSIONS", str(api.versions))
         cls.FLEXIBLE = str(VersionRange(api.flexible_from, HIGHEST))
 

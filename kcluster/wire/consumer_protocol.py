@@ -32,6 +32,7 @@ _PREFIX: Final = struct.Struct(">h")
 
 
 class ConsumerProtocolSubscription(Message):
+    KIND = "request"
     VERSIONS: ClassVar[str] = "0-3"
 
     class TopicPartition(Struct):
@@ -49,6 +50,7 @@ class ConsumerProtocolSubscription(Message):
 
 
 class ConsumerProtocolAssignment(Message):
+    KIND = "request"
     VERSIONS: ClassVar[str] = "0-3"
 
     class TopicPartition(Struct):

@@ -32,7 +32,7 @@ from kcluster.wire.codec.fields import (
     min_encoded_size,
 )
 from kcluster.wire.codec.source_builder import FunctionSource
-from kcluster.wire.codec.types import WireType
+from kcluster.wire.codec.types import STRING_BYTES_MAX, WireType
 
 Decoder = Callable[[memoryview, int, int, int], tuple[Any, int, int]]
 
@@ -51,6 +51,16 @@ def raise_bad_length(noun: str, count: int) -> NoReturn:
     if count == -1:
         raise RemoteProtocolError(f"{noun} must not be null")
     raise RemoteProtocolError(f"{noun}: a length of {count} does not fit")
+
+
+def check_string_size(noun: str, data: memoryview) -> None:
+    """Raise RemoteProtocolError if this string would not fit into a field when it is encoded again.
+    It may grow to three times its size, because U+FFFD replaces each invalid byte."""
+    if (
+        len(data) > STRING_BYTES_MAX
+        or len(str(data, "utf-8", "replace").encode()) > STRING_BYTES_MAX
+    ):
+        raise RemoteProtocolError(f"{noun} has more than {STRING_BYTES_MAX:,} bytes of UTF-8")
 
 
 def raise_too_many_elements(noun: str, budget: int) -> NoReturn:
@@ -78,7 +88,9 @@ def skip_tagged_fields(buffer: memoryview, position: int, end: int, budget: int)
 
 def build_decoder(cls: type[Message], version: int) -> Decoder:
     """Generate the function that decodes this version of `cls`."""
-    generator = _DecoderGenerator(version, version in flexible_versions(cls))
+    generator = _DecoderGenerator(
+        version, version in flexible_versions(cls), limits_strings=cls.KIND != "record"
+    )
     value = generator.emit_struct(cls, cls.__name__)
     generator.source.add_line(f"return {value}, p, budget")
     head = "def decode(b, p, end, budget):"
@@ -86,14 +98,16 @@ def build_decoder(cls: type[Message], version: int) -> Decoder:
 
 
 class _DecoderGenerator:
-    def __init__(self, version: int, flexible: bool) -> None:
+    def __init__(self, version: int, flexible: bool, *, limits_strings: bool) -> None:
         self.version = version
+        self.limits_strings = limits_strings
         self.flexible = flexible
         self.source = FunctionSource()
         self.source.names.update(
             read_unsigned=varint.read_unsigned,
             skip_tagged=skip_tagged_fields,
             refuse=raise_bad_length,
+            check_string=check_string_size,
             refuse_budget=raise_too_many_elements,
             unpack_from=struct.unpack_from,
         )
@@ -209,6 +223,9 @@ class _DecoderGenerator:
         with source.indented_block(f"if {length} >= 0:"):
             source.add_line(f"{stop} = p + {length}")
             source.add_line(f"if {stop} > end: refuse('{path}', {length})")
+            if kind.name == "string" and self.limits_strings:
+                check = f"check_string('{path}', b[p:{stop}])"
+                source.add_line(f"if {length} > {STRING_BYTES_MAX // 3}: {check}")
             expression = {
                 "string": f"str(b[p:{stop}], 'utf-8', 'replace')",
                 "bytes": f"bytes(b[p:{stop}])",

@@ -7,15 +7,16 @@ with a `size`, such as a span of a file, is returned as it is. Each error code o
 appended to the list `error_codes`, unless that is None.
 
 Fields that the version does not have are ignored. A value that cannot be encoded, such as None
-where null is not allowed, is a bug of the caller.
+where null is not allowed, is a bug of the caller. A number or a string that is too large for its
+field raises struct.error; see `Message.KIND` for strings.
 """
 
 from __future__ import annotations
 
 import functools
 import struct
-from collections.abc import Callable
-from typing import Any, Final
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NoReturn
 
 from kcluster.wire.codec import varint
 from kcluster.wire.codec.fields import (
@@ -28,7 +29,7 @@ from kcluster.wire.codec.fields import (
     flexible_versions,
 )
 from kcluster.wire.codec.source_builder import FunctionSource
-from kcluster.wire.codec.types import WireType
+from kcluster.wire.codec.types import RECORDS, STRING, STRING_BYTES_MAX, UINT16, WireType
 
 Encoder = Callable[[Any, list[int] | None], list[Any]]
 
@@ -73,42 +74,74 @@ def _append_records(parts: list[Any], out: list[bytes], records: Any) -> None:
         parts.append(records)
 
 
-def describe_bad_field(message: Struct, version: int, path: str = "") -> str:
+def _cut_string(encoded: bytes) -> bytes:
+    """Cut a string to the size of its field, at the end of a character."""
+    return encoded[:STRING_BYTES_MAX].decode(errors="ignore").encode()
+
+
+def _refuse_string(encoded: bytes) -> NoReturn:
+    raise struct.error(f"a string of {len(encoded)} bytes is too long")
+
+
+def describe_bad_field(message: Struct, version: int) -> str:
     """Describe the field of a message that cannot be encoded in this version, for the error."""
-    path = path or f"{type(message).__name__} v{version}"
+    name = f"{type(message).__name__} v{version}"
+    for path, _, value in _bad_values(message, version):
+        return f"{name}: {path} = {value!r:.200}"
+    return name
+
+
+def describe_unfit_value(message: Struct, version: int) -> str:
+    """Tell a user which number or string of a message does not fit its field. Returns "" if the
+    message has none."""
+    for path, kind, value in _bad_values(message, version):
+        if kind == STRING and isinstance(value, str):
+            size = len(value.encode(errors="replace"))
+            if size > STRING_BYTES_MAX:
+                return f"{path} has {size:,} bytes, and Kafka allows {STRING_BYTES_MAX:,}"
+            return f"{path} is not valid UTF-8"
+        if isinstance(kind, WireType) and "int" in kind.name and isinstance(value, int):
+            count = 1 << 8 * kind.size
+            low = 0 if kind == UINT16 else -count // 2
+            return f"{path} is {value}, and its field takes {low} to {low + count - 1}"
+    return ""
+
+
+def _bad_values(
+    message: Struct, version: int, prefix: str = ""
+) -> Iterator[tuple[str, WireType | type[Struct], Any]]:
+    """Yield the path, the type and the value of each field that cannot be encoded."""
     for field in fields_of(type(message)):
         value = getattr(message, field.name)
-        where = f"{path}: {field.name}" if ":" not in path else f"{path}.{field.name}"
+        path = prefix + field.name
         if version not in field.versions or (value is None and version in field.nullable):
             continue
         if value is None or field.is_array != isinstance(value, list):
-            if not (isinstance(field.type, WireType) and field.type.name == "records"):
-                return f"{where} = {value!r}"
+            if field.type != RECORDS:
+                yield path, field.type, value
             continue
-        elements = value if field.is_array else [value]
-        for element in elements:
+        for element in value if field.is_array else [value]:
             if isinstance(element, Struct):
-                problem = describe_bad_field(element, version, where)
-                if " = " in problem:
-                    return problem
+                yield from _bad_values(element, version, f"{path}.")
             elif isinstance(field.type, WireType) and not _is_encodable(field.type, element):
-                return f"{where} = {element!r}"
-    return path
+                yield path, field.type, element
 
 
 def _is_encodable(kind: WireType, value: Any) -> bool:
-    if kind.code:
-        try:
+    try:
+        if kind.code:
             struct.pack(">" + kind.code, value)
-        except struct.error:
-            return False
-        return True
-    return kind.name == "records" or isinstance(value, str if kind.name == "string" else bytes)
+            return True
+        if kind == STRING:
+            return isinstance(value, str) and len(value.encode()) <= STRING_BYTES_MAX
+    except (struct.error, UnicodeEncodeError):
+        return False
+    return kind == RECORDS or isinstance(value, bytes)
 
 
 def build_encoder(cls: type[Message], version: int) -> Encoder:
     """Generate the function that encodes this version of `cls`."""
-    generator = _EncoderGenerator(version, version in flexible_versions(cls))
+    generator = _EncoderGenerator(version, version in flexible_versions(cls), cls.KIND)
     source = generator.source
     source.add_line("parts = []; out = []; w = out.append; shared = {}")
     generator.emit_struct(cls, "m", "w")
@@ -119,8 +152,9 @@ def build_encoder(cls: type[Message], version: int) -> Encoder:
 
 
 class _EncoderGenerator:
-    def __init__(self, version: int, flexible: bool) -> None:
+    def __init__(self, version: int, flexible: bool, message_kind: str) -> None:
         self.version = version
+        self.limits_strings = message_kind != "record"
         self.flexible = flexible
         self.source = FunctionSource()
         self.source.names.update(
@@ -128,6 +162,7 @@ class _EncoderGenerator:
             U=varint.TABLE,
             records_size=records_size,
             splice=_append_records,
+            too_long=_cut_string if message_kind == "response" else _refuse_string,
             join=b"".join,
             pack=struct.pack,
         )
@@ -253,14 +288,16 @@ class _EncoderGenerator:
     def _emit_string(self, value: str, w: str, nullable: bool) -> None:
         name = self.source.fresh_name("s")
         encoded = self.source.fresh_name("e")
+        length = f"len({encoded})"
         if nullable:
             self.source.add_line(f"{name} = {value}")
-            self.source.add_line(f"if {name} is None: {encoded} = b''; {name} = -1")
-            self.source.add_line(f"else: {encoded} = {name}.encode(); {name} = len({encoded})")
-            length = name
+            self.source.add_line(f"{encoded} = b'' if {name} is None else {name}.encode()")
+            length = f"(-1 if {name} is None else {length})"
         else:
             self.source.add_line(f"{encoded} = {value}.encode()")
-            length = f"len({encoded})"
+        if self.limits_strings:
+            is_long = f"len({encoded}) > {STRING_BYTES_MAX}"
+            self.source.add_line(f"if {is_long}: {encoded} = too_long({encoded})")
         self._emit_length(length, "h", w)
         self.emit_fixed_fields(w)
         self.source.add_line(f"{w}({encoded})")

@@ -9,7 +9,7 @@ from __future__ import annotations
 import functools
 import types
 import typing
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, Literal
 
 import msgspec
 
@@ -42,6 +42,10 @@ class Message(Struct, gc=False):
     """The versions that can be encoded and decoded, in Kafka's notation."""
     FLEXIBLE: ClassVar[str] = "none"
     """The versions with compact lengths and tagged fields (KIP-482)."""
+    KIND: ClassVar[Literal["request", "response", "record"]] = "record"
+    """What the codec does with a string of more than `STRING_BYTES_MAX`. In a request, it is
+    refused. In a response, it is cut when it is encoded, because an error message may quote a long
+    name. A record may have it, because earlier releases have stored such strings."""
 
 
 class MessageField(msgspec.Struct, frozen=True, kw_only=True):

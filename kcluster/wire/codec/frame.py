@@ -19,11 +19,13 @@ from typing import Any, Final
 import msgspec
 
 from kcluster.basics.limits import LIMITS
-from kcluster.errors import RemoteProtocolError
+from kcluster.errors import InvalidInput, RemoteProtocolError
 from kcluster.wire.apis import API_VERSIONS, APIS, Api, api_of
 from kcluster.wire.codec import varint
-from kcluster.wire.codec.encoding import records_size
+from kcluster.wire.codec.decoding import check_string_size
+from kcluster.wire.codec.encoding import describe_unfit_value, records_size
 from kcluster.wire.codec.message import Message, encode_parts
+from kcluster.wire.codec.types import STRING_BYTES_MAX
 
 SIZE: Final = struct.Struct(">i")
 """The length prefix of a frame."""
@@ -81,6 +83,8 @@ def parse_request_header(
             end = position + length
             if end > len(frame):
                 raise RemoteProtocolError("the client id is cut short")
+            if length > STRING_BYTES_MAX // 3:
+                check_string_size("the client id", frame[position:end])
             client_id = str(frame[position:end], "utf-8", "replace")
             position = end
         elif length != -1:
@@ -145,9 +149,16 @@ def response_frame(
 def request_frame(
     request: Message, version: int, correlation_id: int, client_id: str | None
 ) -> list[Any]:
-    """Encode a request as a frame with its length prefix, and return it as a list of parts."""
+    """Encode a request as a frame with its length prefix, and return it as a list of parts.
+
+    Raises InvalidInput for a number or a string that does not fit its field."""
     api = api_of(request)
-    body = encode_parts(request, version)
+    try:
+        body = encode_parts(request, version)
+    except (struct.error, UnicodeEncodeError):
+        if why := describe_unfit_value(request, version):
+            raise InvalidInput(f"a value does not fit into a {api.name} request", why) from None
+        raise
     name = b"" if client_id is None else client_id.encode()
     head = (
         _REQUEST.pack(api.key, version, correlation_id, -1 if client_id is None else len(name))

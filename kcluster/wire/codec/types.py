@@ -24,6 +24,10 @@ from kcluster.basics.partitions import TopicId
 HIGHEST: Final = 32767
 """The upper end of a range such as `3+`."""
 
+STRING_BYTES_MAX: Final = 32767
+"""The limit of a string in requests and responses. A compact string could be longer, but the code
+that Kafka's `MessageDataGenerator` writes refuses it."""
+
 OWN_TAG: Final = 100
 """The tag of a field that Kafka does not have. Kafka numbers its tags from 0, and skips those that
 it does not know (KIP-482)."""
