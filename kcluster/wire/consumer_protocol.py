@@ -71,6 +71,8 @@ class Subscription(Struct):
     generation: int = -1
     user_data: bytes | None = None
     """Data that the member's assignor sends to the assignor of the group's leader."""
+    rack_id: str | None = None
+    """The member's `client.rack`. An empty one, which some clients send, is decoded as None."""
 
 
 def encode_subscription(subscription: Subscription) -> bytes:
@@ -82,6 +84,7 @@ def encode_subscription(subscription: Subscription) -> bytes:
             for topic, partitions in partitions_by_topic(subscription.owned).items()
         ],
         generation_id=subscription.generation,
+        rack_id=subscription.rack_id,
     )
     return _PREFIX.pack(VERSION) + encode(message, VERSION)
 
@@ -90,8 +93,13 @@ def decode_subscription(data: bytes) -> Subscription:
     """Decode the subscription in a member's JoinGroup metadata. Raise RemoteProtocolError if it is
     malformed."""
     message = _decode_versioned(ConsumerProtocolSubscription, data)
-    owned = _flatten_partitions(message.owned_partitions)
-    return Subscription(message.topics, owned, message.generation_id, message.user_data)
+    return Subscription(
+        topics=message.topics,
+        owned=_flatten_partitions(message.owned_partitions),
+        generation=message.generation_id,
+        user_data=message.user_data,
+        rack_id=message.rack_id or None,
+    )
 
 
 def subscribed_topics(data: bytes) -> list[str]:

@@ -73,6 +73,7 @@ def handle_join(
         before = _joining_member(update, request, member_id, subscription)
         updated = msgspec.structs.replace(
             before,
+            rack_id=subscription.rack_id or before.rack_id,
             client_id=properties.client_id,
             client_host=properties.client_host,
             topics=tuple(sorted(set(subscription.topics))),

@@ -196,7 +196,7 @@ def _to_consumer_member(
     return ConsumerMember(
         id=member.id,
         instance_id=member.instance_id,
-        rack_id=None,
+        rack_id=subscription.rack_id,
         client_id=member.client_id,
         client_host=member.client_host,
         topics=tuple(sorted(set(subscription.topics))),

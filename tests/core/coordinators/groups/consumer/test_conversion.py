@@ -77,6 +77,19 @@ def test_a_member_of_the_consumer_protocol_upgrades_a_classic_group() -> None:
     assert story.offset() == 5
 
 
+@pytest.mark.parametrize("rack", ["north", "", None])
+def test_classic_members_have_their_rack_in_a_consumer_group(rack: str | None) -> None:
+    metadata = encode_subscription(Subscription(["orders"], [], rack_id=rack))
+    story = ConsumerStory()
+    story >> Join("before", metadata=metadata)
+    story.forget() >> Sync("before", {"before": encoded_assignment(0, 1, 2, 3)})
+    story.forget() >> SendHeartbeat("a")
+    story.forget() >> Join("after", metadata=metadata)
+    story.forget() >> FailOver()
+    racks = [member.rack_id for member in story.consumer_group.classic_members]
+    assert racks == [rack or None] * 2
+
+
 def test_a_classic_member_keeps_its_partitions_until_it_joins_again() -> None:
     story = classic()
     story >> SendHeartbeat("a") << HeartbeatReply("a", 2, {})
