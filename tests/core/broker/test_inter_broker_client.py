@@ -14,6 +14,11 @@ from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from kcluster.wire.messages.fetch import FetchResponse
+from kcluster.wire.messages.write_txn_markers import (
+    WritableTxnMarker,
+    WritableTxnMarkerTopic,
+    WriteTxnMarkersRequest,
+)
 from tests.support.core.broker.harness import BrokerHarness, fetch
 
 
@@ -153,6 +158,41 @@ def test_a_broker_waits_longer_after_a_late_response_although_others_are_quick()
     harness.wait(RESPONSE_MS + 1000, deliver=False)
     harness.deliver()
     assert [type(response) for response in responses[2:]] == [DescribeClusterResponse] * 2
+
+
+def markers(*partitions: int) -> WriteTxnMarkersRequest:
+    topic = WritableTxnMarkerTopic(name="orders", partition_indexes=list(partitions))
+    return WriteTxnMarkersRequest(markers=[WritableTxnMarker(topics=[topic])])
+
+
+@pytest.mark.parametrize(
+    ("delays_ms", "partitions", "waits_longer"),
+    [
+        ([0], [0], False),
+        ([0], [1], True),
+        ([0], [0, 1], True),
+        ([0, RESPONSE_MS + 1000], [0], True),
+        ([0, 4 * RESPONSE_MS], [0], True),
+    ],
+)
+def test_a_prompt_marker_ends_the_longer_wait_for_its_own_partitions(
+    delays_ms: list[int], partitions: list[int], waits_longer: bool
+) -> None:
+    """After a slow response, the markers of partition 0 take `delays_ms`. Then one is lost."""
+    harness = BrokerHarness(2)
+    for request, delay_ms in [
+        (markers(0, 1), 3 * RESPONSE_MS),
+        *((markers(0), delay_ms) for delay_ms in delays_ms),
+    ]:
+        send(harness, request, [])
+        delayed, harness.wires = harness.wires, []
+        harness.wait(delay_ms)
+        harness.wires += delayed
+        harness.deliver()
+    responses = []
+    send(harness, markers(*partitions), responses)
+    harness.wait(RESPONSE_MS, deliver=False)
+    assert responses == ([] if waits_longer else [None])
 
 
 @pytest.mark.parametrize("is_fenced", [False, True])
