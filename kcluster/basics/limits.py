@@ -142,7 +142,9 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     quota_clients: int = 10_000
     """Most clients whose rates a broker tracks. Beyond that it drops the oldest entry."""
     cluster_partitions: int = 10_000
-    """Most partitions of all topics together, and most partitions that one request may create."""
+    """Most partitions of all topics together."""
+    request_new_partitions: int = 10_000
+    """Most partitions that one CreateTopics or CreatePartitions request may add, as in Kafka."""
 
 
 LIMITS: Final = Limits()

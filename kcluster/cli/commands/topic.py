@@ -9,6 +9,7 @@ from typing import Annotated, Any, NamedTuple
 import typer
 
 from kcluster.basics.command_hints import command_with_name, runnable
+from kcluster.basics.limits import LIMITS
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.basics.wording import pluralize
 from kcluster.cli.commands import cleanup, offsets
@@ -130,6 +131,8 @@ def _creation_hint(admin: Admin, topic: NewTopic, error: ApiError, hint_options:
                 return suggested_create_command(name, partitions, brokers)
             return f"kcluster status{hint_options}"
         case ErrorCode.INVALID_PARTITIONS if partitions not in (-1, 1):
+            return suggested_create_command(name, -1, replicas)
+        case ErrorCode.POLICY_VIOLATION if partitions > LIMITS.request_new_partitions:
             return suggested_create_command(name, -1, replicas)
         case ErrorCode.INVALID_TOPIC_EXCEPTION if (valid := re.sub(INVALID, "-", name)) != name:
             return suggested_create_command(valid, partitions, replicas)

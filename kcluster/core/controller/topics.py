@@ -41,6 +41,8 @@ class DecisionContext(msgspec.Struct, dict=True):
     random: Random
     ignores_case: bool = False
     """Whether the file system of the brokers ignores case."""
+    validated_partitions: int = 0
+    """The partitions that a request with `validate_only` would have added so far."""
 
     @property
     def image(self) -> ClusterImage:
@@ -102,8 +104,21 @@ def check_case_collisions(image: ClusterImage) -> None:
             )
 
 
-def check_partition_limit(image: ClusterImage, added: int) -> None:
-    present = image.partition_count
+def check_request_limit(added: int, noun: str) -> None:
+    """Raise ApiError if one request may not add so many partitions. The message begins with Kafka's
+    sentence, in which `noun` names the partitions."""
+    if added > LIMITS.request_new_partitions:
+        raise ApiError(
+            ErrorCode.POLICY_VIOLATION,
+            f"Excessively large number of {noun} per request. The request adds {added}, "
+            f"and the limit is {LIMITS.request_new_partitions}.",
+        )
+
+
+def check_cluster_limit(context: DecisionContext, added: int) -> None:
+    """Raise ApiError if the cluster cannot hold `added` more partitions, in addition to those of
+    the earlier topics in the request."""
+    present = context.image.partition_count + context.validated_partitions
     if present + added > LIMITS.cluster_partitions:
         raise ApiError(
             ErrorCode.INVALID_PARTITIONS,

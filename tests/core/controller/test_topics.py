@@ -106,6 +106,42 @@ def test_validate_only_checks_and_writes_nothing(controller: ControllerHarness) 
     assert controller.core.log.end_offset == end
 
 
+@pytest.mark.parametrize("validate_only", [False, True])
+@pytest.mark.parametrize(
+    "others",
+    [
+        [topic("b", 1)],
+        [topic("b")],
+        [topic("b", assignments=assigned([1]))],
+        [topic("invalid name", 1)],
+        [topic("negative", -5), topic("b", 2**31 - 1)],
+    ],
+)
+def test_a_request_for_too_many_partitions_creates_no_topic(
+    controller: ControllerHarness, others: list[ct.CreatableTopic], validate_only: bool
+) -> None:
+    results = create(controller, topic("a", 10_000), *others, validate_only=validate_only)
+    assert {result.error_code for result in results} == {ErrorCode.POLICY_VIOLATION}
+    assert results[0].error_message.startswith(
+        "Excessively large number of partitions per request."
+    )
+    assert not controller.image.topics
+
+
+@pytest.mark.parametrize("validate_only", [False, True])
+def test_a_request_at_the_limit_creates_the_topics_that_fit_into_the_cluster(
+    controller: ControllerHarness, validate_only: bool
+) -> None:
+    create(controller, topic("old", 1))
+    topics = topic("a", 9, 1), topic("b", 9991, 1), topic("twice", 5), topic("twice", 5)
+    results = create(controller, *topics, validate_only=validate_only)
+    assert [result.error_code for result in results] == [
+        ErrorCode.NONE,
+        ErrorCode.INVALID_PARTITIONS,
+        ErrorCode.INVALID_REQUEST,
+    ]
+
+
 @pytest.mark.parametrize(
     ("request_topic", "code"),
     [
@@ -122,7 +158,7 @@ def test_validate_only_checks_and_writes_nothing(controller: ControllerHarness) 
         (topic("__cluster_metadata"), ErrorCode.INVALID_REQUEST),
         (topic("t", 0), ErrorCode.INVALID_PARTITIONS),
         (topic("t", -2), ErrorCode.INVALID_PARTITIONS),
-        (topic("t", 10_001), ErrorCode.INVALID_PARTITIONS),
+        (topic("t", 10_001), ErrorCode.POLICY_VIOLATION),
         (topic("t", 1, 0), ErrorCode.INVALID_REPLICATION_FACTOR),
         (topic("t", 1, 4), ErrorCode.INVALID_REPLICATION_FACTOR),
         (topic("t", configs=[config("no.such", "1")]), ErrorCode.INVALID_CONFIG),
@@ -372,12 +408,34 @@ def test_partitions_are_added_with_as_many_replicas_as_the_first(
     assert controller.traced(PartitionsAdded) == [PartitionsAdded("t", 1, 4)]
 
 
-@pytest.mark.parametrize("count", [0, 1, 2, 20_000])
+@pytest.mark.parametrize("count", [0, 1, 2, 10_002])
 def test_only_a_reasonable_increase_of_partitions_is_accepted(
     controller: ControllerHarness, count: int
 ) -> None:
     create(controller, topic("t", 2, 1))
     assert grow(controller, count).error_code == ErrorCode.INVALID_PARTITIONS
+
+
+@pytest.mark.parametrize("validate_only", [False, True])
+def test_the_limits_apply_to_the_added_partitions_of_all_topics_together(
+    controller: ControllerHarness, validate_only: bool
+) -> None:
+    def errors(**counts: int) -> list[int]:
+        topics = [
+            cp.CreatePartitionsTopic(name=name, count=count, assignments=None)
+            for name, count in counts.items()
+        ]
+        request = cp.CreatePartitionsRequest(topics=topics, validate_only=validate_only)
+        return [result.error_code for result in forward(controller, request, 3).results]
+
+    create(controller, topic("a", 1, 1), topic("b", 1, 1), topic("c", 2, 1))
+    assert errors(a=11, b=9992, c=1) == [ErrorCode.POLICY_VIOLATION] * 3
+    assert controller.image.partition_count == 4
+    assert errors(a=11, b=9991, unknown=5) == [
+        ErrorCode.NONE,
+        ErrorCode.INVALID_PARTITIONS,
+        ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+    ]
 
 
 def test_assignments_must_fit_the_new_partitions(controller: ControllerHarness) -> None:

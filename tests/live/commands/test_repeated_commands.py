@@ -78,6 +78,7 @@ def test_purge_skips_a_missing_cluster_and_confirms_no_other(cluster: LiveCluste
         ("topic create NEW -r 5 -p 2 -X flush.ms=9000",
          "topic create NEW -p 2 -r 3 -X flush.ms=9000"),
         ("topic create NEW -p 0 -r 3", "topic create NEW -r 3"),
+        ("topic create NEW -p 10001 -r 3", "topic create NEW -r 3"),
         ("topic create NEW/a", "topic create NEW-a"),
         ("topic create NEW -X retention=1d", "topic create NEW -X retention.ms=86400000"),
         ("topic create NEW -X retention=7", "topic create --help"),

@@ -1,9 +1,10 @@
 """Decides CreateTopics.
 
-Each topic has its own error. The checks have the same order as in Kafka: name, existence, settings,
-then the assignment or the counts. `validate_only` checks everything and creates nothing. A topic
-that the request names twice is not created at all. -1 stands for a default: `num.partitions` for
-the number of partitions, and `default_replication_factor` for the replication factor.
+A request for too many partitions is refused as a whole. Otherwise, each topic has its own error.
+The checks have the same order as in Kafka: name, existence, settings, then the assignment or the
+counts. `validate_only` checks everything and creates nothing. A topic that the request names twice
+is not created at all. -1 stands for a default: `num.partitions` for the number of partitions, and
+`default_replication_factor` for the replication factor.
 """
 
 from __future__ import annotations
@@ -23,8 +24,9 @@ from kcluster.core.controller.placement import check_assignment, place_replicas
 from kcluster.core.controller.topics import (
     DecisionContext,
     add_topic,
+    check_cluster_limit,
     check_new_topic_name,
-    check_partition_limit,
+    check_request_limit,
     default_replication_factor,
     new_topic_id,
 )
@@ -43,10 +45,17 @@ def decide(
     context: DecisionContext, request: CreateTopicsRequest, version: int
 ) -> CreateTopicsResponse:
     counts = Counter(topic.name for topic in request.topics)
+    # As in Kafka, the total includes topics that exist or that a later check refuses.
+    added = sum(
+        max(_partition_count(context, topic), 0)
+        for topic in request.topics
+        if counts[topic.name] == 1
+    )
     config_results = ConfigResultCache(context.settings)
     results: dict[str, CreatableTopicResult] = {}
     for topic in request.topics:
         try:
+            check_request_limit(added, "partitions")
             if counts[topic.name] > 1:
                 raise invalid_request("Duplicate topic name.")
             result = _create_topic(
@@ -89,7 +98,9 @@ def _create_topic(
     configs = _validate_configs(context, topic)
     assignments = _assign_replicas(context, topic)
     topic_id = ZERO_TOPIC_ID
-    if not validate_only:
+    if validate_only:
+        context.validated_partitions += len(assignments)
+    else:
         topic_id = new_topic_id(context)
         add_topic(context, topic.name, topic_id, configs, assignments)
     return CreatableTopicResult(
@@ -118,12 +129,19 @@ def _validate_configs(context: DecisionContext, topic: CreatableTopic) -> dict[s
     return configs
 
 
+def _partition_count(context: DecisionContext, topic: CreatableTopic) -> int:
+    """Return the number of partitions that the request asks for, which may be invalid."""
+    if topic.assignments:
+        return len(topic.assignments)
+    if topic.num_partitions == -1:
+        return context.settings.int("num.partitions")
+    return topic.num_partitions
+
+
 def _assign_replicas(context: DecisionContext, topic: CreatableTopic) -> list[list[int]]:
     if topic.assignments:
         return _manual_assignments(context, topic)
-    partitions = topic.num_partitions
-    if partitions == -1:
-        partitions = context.settings.int("num.partitions")
+    partitions = _partition_count(context, topic)
     if partitions < 1:
         why = "Number of partitions was set to an invalid non-positive value."
         raise ApiError(ErrorCode.INVALID_PARTITIONS, why)
@@ -133,7 +151,7 @@ def _assign_replicas(context: DecisionContext, topic: CreatableTopic) -> list[li
     if factor < 1:
         why = "Replication factor must be larger than 0, or -1 to use the default value."
         raise ApiError(ErrorCode.INVALID_REPLICATION_FACTOR, why)
-    check_partition_limit(context.image, partitions)
+    check_cluster_limit(context, partitions)
     return place_replicas(
         context.image, context.random, partitions, factor, load=context.broker_load
     )
@@ -156,7 +174,7 @@ def _manual_assignments(context: DecisionContext, topic: CreatableTopic) -> list
     if sorted(by_index) != list(range(len(topic.assignments))):
         why = "partitions should be a consecutive 0-based integer sequence"
         raise ApiError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, why)
-    check_partition_limit(context.image, len(by_index))
+    check_cluster_limit(context, len(by_index))
     assignments = [by_index[index] for index in range(len(by_index))]
     for replicas in assignments:
         check_assignment(context.image, replicas, len(assignments[0]) or -1)
