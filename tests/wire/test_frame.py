@@ -9,7 +9,7 @@ from kio.schema.request_header.v1.header import RequestHeader as KioHeader1
 from kio.schema.request_header.v2.header import RequestHeader as KioHeader2
 from kio.serial import entity_reader
 
-from kcluster.errors import RemoteProtocolError
+from kcluster.errors import InvalidInput, RemoteProtocolError
 from kcluster.wire.apis import APIS
 from kcluster.wire.codec.frame import (
     RequestHeader,
@@ -18,11 +18,17 @@ from kcluster.wire.codec.frame import (
     request_frame,
     response_frame,
 )
-from kcluster.wire.codec.message import decode, encode_parts
+from kcluster.wire.codec.message import decode, encode, encode_parts
 from kcluster.wire.messages.api_versions import (
     ApiVersion,
     ApiVersionsRequest,
     ApiVersionsResponse,
+)
+from kcluster.wire.messages.create_topics import (
+    CreatableTopic,
+    CreatableTopicResult,
+    CreateTopicsRequest,
+    CreateTopicsResponse,
 )
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 from kcluster.wire.messages.produce import (
@@ -30,6 +36,7 @@ from kcluster.wire.messages.produce import (
     ProduceRequest,
     TopicProduceData,
 )
+from kcluster.wire.records.consumer_group_records import ConsumerGroupMemberMetadataValue
 
 API_VERSIONS_V3 = bytes.fromhex(
     "00000025"  # 37 bytes follow
@@ -160,3 +167,35 @@ def test_api_versions_is_accepted_in_any_version() -> None:
 def test_response_headers_cut_short_are_refused(frame: bytes) -> None:
     with pytest.raises(RemoteProtocolError):
         parse_response_header(frame, 3, 9)
+
+
+# --- values that do not fit their fields --------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("topic", "why"),
+    [
+        (CreatableTopic("x" * 32_768), "topics.name has 32,768 bytes, and Kafka allows 32,767"),
+        (CreatableTopic("\udcff"), "topics.name is not valid UTF-8"),
+        (CreatableTopic("a", 2**31), "topics.num_partitions is 2147483648, and its field takes"),
+        (CreatableTopic("a", 1, 32_768), "is 32768, and its field takes -32768 to 32767"),
+    ],
+)
+@pytest.mark.parametrize("version", [2, 7])
+def test_a_request_names_the_value_that_does_not_fit(topic, why, version):
+    with pytest.raises(InvalidInput) as refused:
+        request_frame(CreateTopicsRequest(topics=[topic]), version, 1, None)
+    assert why in refused.value.why
+
+
+@pytest.mark.parametrize("version", [2, 7])
+def test_a_response_cuts_a_long_string_at_the_end_of_a_character(version):
+    result = CreatableTopicResult(name="x" * 32_767, error_message="ab" + "€" * 20_000)
+    data = encode(CreateTopicsResponse(topics=[result]), version)
+    [decoded] = decode(CreateTopicsResponse, data, version).topics
+    assert (decoded.name, decoded.error_message) == (result.name, "ab" + "€" * 10_921)
+
+
+def test_a_stored_record_may_have_a_long_string():
+    value = ConsumerGroupMemberMetadataValue(instance_id="x" * 40_000)
+    assert decode(type(value), encode(value, 0), 0) == value
