@@ -1,7 +1,7 @@
 """Converts a snapshot to Prometheus metrics.
 
 Most names are the names of Apache Kafka's MBeans in the form of the JMX exporter's example rules
-(`kafka_server_brokertopicmetrics_bytesin_total`). The lag of consumer groups has the names of
+(`kafka_server_brokertopicmetrics_bytesin_total`). Topics and consumer groups have the names of
 kafka_exporter (`kafka_consumergroup_lag`). Metrics that only kcluster has begin with `kcluster_`.
 Kafka's brokers are scraped one by one. Here one endpoint serves the metrics of all brokers, so each
 sample has a label with the broker's id.
@@ -10,6 +10,7 @@ sample has a label with the broker's id.
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from operator import attrgetter
@@ -218,12 +219,20 @@ def _request_time_histogram(counters: Mapping[int, BrokerCounters]) -> Metric:
     return family
 
 
-def _partition_metrics(partitions: Iterable[PartitionStatus]) -> Iterator[Metric]:
+def _partition_metrics(partitions: Sequence[PartitionStatus]) -> Iterator[Metric]:
+    topics = _MetricBuilder("topic", Counter((partition.topic,) for partition in partitions))
+    yield topics.gauge("kafka_topic_partitions", "Partitions of the topic", float)
     gauge = _MetricBuilder("topic partition", {(p.topic, p.partition): p for p in partitions}).gauge
     prefix = "kafka_topic_partition"
     yield gauge(f"{prefix}_leader", "Broker id of the leader, -1 for none", lambda p: p.leader)
     yield gauge(f"{prefix}_in_sync_replica", "Size of the ISR", lambda p: len(p.isr))
     yield gauge(f"{prefix}_replicas", "Replicas assigned", lambda p: len(p.replicas))
+    # kafka_exporter asks the leader for the latest offset, with read_uncommitted.
+    yield gauge(
+        f"{prefix}_current_offset",
+        "High watermark of the leader",
+        lambda p: p.leader_replica.high_watermark if p.leader_replica.role == "leader" else None,
+    )
     yield gauge(
         "kafka_cluster_partition_laststableoffsetlag",
         "Number of records up to the high watermark that consumers with read_committed cannot read"

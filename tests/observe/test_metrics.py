@@ -14,7 +14,7 @@ from prometheus_client.exposition import generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
 from kcluster.observe.metrics import metric_families
-from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
+from kcluster.observe.snapshot import PartitionStatus, ReplicaRole, ReplicaStatus
 from tests.support.metrics_example import GROUPS, READER, SNAPSHOT
 
 Samples = dict[tuple[str, tuple[tuple[str, str], ...]], float]
@@ -61,6 +61,8 @@ def samples() -> Samples:
             2,
         ),
         ("kafka_topic_partition_leader", {"topic": "orders", "partition": "1"}, -1),
+        ("kafka_topic_partitions", {"topic": "orders"}, 2),
+        ("kafka_topic_partition_current_offset", {"topic": "orders", "partition": "0"}, 7),
         (
             "kafka_cluster_partition_laststableoffsetlag",
             {"topic": "orders", "partition": "0"},
@@ -119,6 +121,17 @@ def test_only_the_leader_counts_a_partition_that_is_under_or_at_min_isr(
     for name, count in (("under", under), ("at", at)):
         samples = families[f"kafka_server_replicamanager_{name}minisrpartitioncount"]
         assert {sample.labels["broker"]: sample.value for sample in samples} == {"1": count, "2": 0}
+
+
+@pytest.mark.parametrize(("role", "offsets"), [("leader", [5]), ("down", [])])
+def test_the_current_offset_is_the_high_watermark_of_a_running_leader(
+    role: ReplicaRole, offsets: list[int]
+) -> None:
+    leader = ReplicaStatus(1, role, log_end=7, high_watermark=5)
+    partition = msgspec.structs.replace(SNAPSHOT.partitions[0], replicas=[leader])
+    snapshot = msgspec.structs.replace(SNAPSHOT, partitions=[partition])
+    families = {family.name: family.samples for family in metric_families(snapshot, [])}
+    assert [sample.value for sample in families["kafka_topic_partition_current_offset"]] == offsets
 
 
 def test_request_times_are_a_cumulative_histogram_in_seconds(
