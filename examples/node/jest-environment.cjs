@@ -1,5 +1,5 @@
 // Jest gives a test no context, and its hooks no result. This test environment tells kcluster.cjs
-// which test is running, whether it has failed, and when its file ends. It needs Jest 29 or newer.
+// which test is running, whether it has failed, and when its file ends. It needs Jest 29.6 or newer.
 // See https://jestjs.io/docs/configuration#testenvironment-string.
 "use strict";
 const { AsyncLocalStorage } = require("node:async_hooks");
@@ -9,6 +9,9 @@ const { dirname, join } = require("node:path");
 // npm installs a folder as a symbolic link, so Jest's packages may not be above this file.
 const paths = [require.main?.path, process.cwd(), __dirname].filter(Boolean);
 const { TestEnvironment } = require(require.resolve("jest-environment-node", { paths }));
+
+const OLD_JEST = "kcluster/jest needs Jest 29.6 or newer. Try: npm install --save-dev jest@29.7";
+if (!TestEnvironment) throw new Error(OLD_JEST); // Jest has exported it since 28.
 
 /** After a test, Jest waits this long for a last command, the report and the cleanups. */
 const END_TIMEOUT_MS = 60_000;
@@ -97,6 +100,9 @@ module.exports = class KclusterEnvironment extends TestEnvironment {
     } else if (name === "test_started") {
       this.#running.add(this.#contexts.get(test));
       this.#contexts.get(test).begin();
+    } else if (name === "test_fn_start") {
+      // Before 29.6, Jest has no event test_started, for which `start` would wait forever.
+      if (!this.#running.has(this.#contexts.get(test))) throw new Error(OLD_JEST);
     } else if (name === "test_done") {
       const context = this.#contexts.get(test);
       this.#running.delete(context);

@@ -24,6 +24,9 @@ let kept; // This is the file that has called keep: { file }.
 let owner; // This is the test that has the cluster: { test, cluster }.
 let lastTurn = Promise.resolve(); // It resolves when all tests that have asked so far are over.
 
+/** jest.resetModules() loads this module again. Later copies call the first, which has the state. */
+const firstCopy = (globalThis.__kcluster_first_copy__ ??= { keep, start });
+
 /**
  * Starts the cluster for a service that runs during all tests of a file. Call it before the tests,
  * and before you start that service. `start` then only repairs the cluster, which keeps its topics,
@@ -31,6 +34,7 @@ let lastTurn = Promise.resolve(); // It resolves when all tests that have asked 
  * @returns {Promise<Cluster>}
  */
 async function keep() {
+  if (firstCopy.keep !== keep) return await firstCopy.keep();
   if (process.env.JEST_WORKER_ID && !jestEnvironment) {
     console.warn(`warning: this cluster will keep running after its test file. ${JEST_HINT}`);
   }
@@ -48,6 +52,7 @@ async function keep() {
  * @returns {Promise<Cluster>}
  */
 async function start(test) {
+  if (firstCopy.start !== start) return await firstCopy.start(test);
   if (jestEnvironment) test = await jestEnvironment.currentTest();
   if (!test?.onTestFinished && !test?.after) {
     const usage = "start needs the context of a test: test(name, async (t) => start(t))";

@@ -55,6 +55,12 @@ describe("kept", () => {
     expect([cluster.name, await orders(cluster)]).toEqual([kept.name, "before\n"]);
     await cluster.kill(2, "--wait", "elected");
   });
+  test("is still kept after resetModules", async () => {
+    jest.resetModules();
+    const cluster = await require("kcluster").start();
+    expect([cluster.name, await orders(cluster)]).toEqual([kept.name, "before\n"]);
+    expect(await kcluster.start()).toBe(cluster);
+  });
 });
 
 describe("failure", () => {

@@ -24,6 +24,8 @@ HERE = Path(__file__).parent
 PACKAGE = examples.EXAMPLES / "node"
 TOOLS = ("ts-jest@29.4.16", "typescript@6.0.3", "@types/node@26.6.12", "vitest@4.1.12")
 JESTS = {"30": ("jest@30.5.2", "@types/jest@30.0.0"), "29": ("jest@29.7.0",)}
+OLD_JESTS = {"27": ("jest@27.5.1",), "29.5": ("jest@29.5.0", "--before=2023-06-01")}
+"""Without the date, npm would install the newest parts of Jest 29 below jest 29.5."""
 JEST = ("npx", "jest", "--no-cache", "--detectOpenHandles", "--verbose")
 NPM_INSTALL = ("npm", "install", "--save-dev", "--offline", "--no-audit", "--no-fund")
 REQUIRE = 'const kcluster = require("kcluster");'
@@ -45,7 +47,8 @@ def project(tmp_path: Path, source: str, jest: str = "30") -> Path:
     The test runners are in the directory above it, so that npm downloads them only once.
     """
     install.need("node", "npm")
-    release = Release("Jest", jest, "node/example_checks.mjs", (*JESTS[jest], *TOOLS))
+    packages = OLD_JESTS.get(jest) or (*JESTS[jest], *TOOLS)
+    release = Release("Jest", jest, "node/example_checks.mjs", packages)
     tools = install.folder_of(release)
     install.node(release, tools)
     (tmp_path / "node_modules").symlink_to(tools / "node_modules")
@@ -171,7 +174,7 @@ def test_jest_resets_the_cluster_for_each_test(checks: Path) -> None:
 
 
 def test_jest_keeps_a_cluster_until_after_the_last_hook(checks: Path) -> None:
-    check_jest_passes(checks, 2, "--testNamePattern=^kept")
+    check_jest_passes(checks, 3, "--testNamePattern=^kept")
 
 
 def test_a_failed_test_of_jest_gets_the_report(checks: Path) -> None:
@@ -197,6 +200,17 @@ def test_no_process_survives_its_file_in_jest(checks: Path, is_below_run: bool) 
     # The first process of a container may be slow to collect an orphan that has ended.
     statuses = [p.info["status"] for p in psutil.process_iter(["status"]) if p.pid in pids]
     assert set(statuses) <= {psutil.STATUS_ZOMBIE}
+
+
+@pytest.mark.parametrize("jest", list(OLD_JESTS))
+def test_an_old_jest_fails_and_names_the_minimum(tmp_path: Path, jest: str) -> None:
+    folder = project(tmp_path, "folder", jest=jest)
+    (folder / "shop.test.js").write_text(guide_file("shop.test.js"))
+    text = examples.check_fails(JEST, folder)
+    assert "needs Jest 29.6 or newer" in text
+    assert "Exceeded timeout" not in text
+    # The other tests pass with the release that the hint names.
+    assert f"npm install --save-dev {JESTS['29'][0].removesuffix('.0')}" in text
 
 
 def test_jest_without_the_environment_names_the_setting(tmp_path: Path) -> None:
