@@ -102,7 +102,13 @@ class Scripted:
         self.tries[trial] = iter([error] * times)
 
     def run_reference(
-        self, setup: SharedSetup, pace: object, number: int = 0, lines: list[Line] | None = None
+        self,
+        setup: SharedSetup,
+        pace: object,
+        number: int = 0,
+        lines: list[Line] | None = None,
+        *,
+        may_be_late: bool = False,
     ) -> History:
         """Each line of the input has the result at its position."""
         reference = self.references[number]

@@ -28,7 +28,8 @@ class TrialFinding(msgspec.Struct, frozen=True):
     output: str
     """A topic, a table, "the state", or an HTTP sink; empty if the results were not compared."""
     count: int
-    """How many results or keys are affected."""
+    """How many results or keys are affected. For `aborted-processed`, this is at most the number of
+    aborted records."""
     examples: list[str]
     """Some of the affected results or keys. If the results were not compared, the last lines that
     the program printed."""

@@ -76,6 +76,19 @@ def kinds(report: dict[str, Any], name: str) -> dict[str, bool]:
     return {finding["kind"]: finding["fails"] for finding in of_trial(report, name)["findings"]}
 
 
+def test_an_empty_reference_is_repeated_with_time_for_late_results(app, monkeypatch) -> None:
+    def run_reference(*arguments, may_be_late=False):
+        history = app.run_reference(*arguments)
+        if not may_be_late:
+            history.results = {"out": []}
+        return history
+
+    monkeypatch.setattr(trial_runner, "run_reference", run_reference)
+    _, report = app.report("--trial", finds(app, FindingKind.ABORTED))
+    [finding] = of_trial(report, "aborted")["findings"]
+    assert (finding["kind"], finding["count"]) == ("aborted-processed", COUNT * 2 // 5)
+
+
 def test_a_program_with_the_same_results_passes_all_trials(app: Scripted) -> None:
     code, printed, notes = app.command("--expect", "exactly-once", "--strict")
     assert (code, printed.splitlines()[-1]) == (0, "exactly-once held in 15 trials")

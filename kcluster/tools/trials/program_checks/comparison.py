@@ -55,10 +55,13 @@ def compare_results(results: list[ResultRecord], evidence: Evidence) -> Comparis
     differences = []
     for kind in FindingKind:
         if of_kind := [mismatch for mismatch in mismatches if mismatch.kind is kind]:
+            count = len(of_kind)
+            if kind is FindingKind.ABORTED:  # It counts records, and each may have several results.
+                count = min(count, evidence.aborted_count)
             difference = ResultDifference(
                 kind=kind,
                 output=output.name,
-                count=len(of_kind),
+                count=count,
                 examples=[mismatch.text for mismatch in of_kind[:EXAMPLES_MAX]],
                 missing_count=sum(mismatch.is_missing for mismatch in of_kind),
                 has_new_values=any(mismatch.has_new_value for mismatch in of_kind),

@@ -62,10 +62,16 @@ OFFSET_ZERO_WARNING: Final = (
 
 
 def run_reference(
-    setup: SharedSetup, pace: Pace, number: int = 0, lines: Sequence[Line] | None = None
+    setup: SharedSetup,
+    pace: Pace,
+    number: int = 0,
+    lines: Sequence[Line] | None = None,
+    *,
+    may_be_late: bool = False,
 ) -> History:
     """Run the program without faults, as the reference with this number (from 0). `lines` has the
-    input to use, if not all. Raises Unhealthy when the program does not do its work."""
+    input to use, if not all. With `may_be_late`, the results get as much time as missing results in
+    a trial. Raises Unhealthy when the program does not do its work."""
     history = History()
     is_shifted = bool(number) and not _needs_offset_zero(setup)
     try:
@@ -77,6 +83,8 @@ def run_reference(
                 _send_in_two_portions(run, BORDERS[number], skipped_id_count=number * SKIPPED)
             else:
                 run.send_input(lines)
+            if may_be_late:
+                _await_late_results(run)
             finish_reference(run)
             if lines is None:
                 history.broker_count = len(run.cluster._own_admin.cluster().brokers)
@@ -88,7 +96,7 @@ def run_reference(
         if not (isinstance(error, Unhealthy) and is_shifted and _needs_offset_zero(setup)):
             raise
         setup.warn(OFFSET_ZERO_WARNING)
-        return run_reference(setup, pace, number, lines)
+        return run_reference(setup, pace, number, lines, may_be_late=may_be_late)
     return history
 
 
@@ -217,6 +225,14 @@ def finish_reference(run: ProgramRun) -> None:
     history.rss_bytes = run.programs.rss_bytes()
     history.processor_s = run.programs.cpu_time_s()
     run.record(Ended)
+
+
+def _await_late_results(run: ProgramRun) -> None:
+    """Wait for the whole time, because nobody knows how many results are to come. A program that
+    keeps writing, such as heartbeats to another topic, does not extend it."""
+    if not run.await_processed(QUIET_S):
+        raise run.unfinished_input_error()
+    run.wait(lambda: run.progress.exit is not None, run.pace.late_s, "late results")
 
 
 def _await_stable_database(run: ProgramRun) -> None:

@@ -189,7 +189,8 @@ class TrialRunner:
         reference = run_reference(setup, self._profile.pace, number, lines)
         if is_empty(reference):
             setup.progress.say(REPEATING_EMPTY)
-            reference = run_reference(setup, self._profile.pace, number, lines)
+            # The input may be too small to fill a buffer that the program also flushes by a timer.
+            reference = run_reference(setup, self._profile.pace, number, lines, may_be_late=True)
         if is_empty(reference):
             raise_if_contradicted(reference, self._references, self._profile.outputs)
         self._references.append(reference)

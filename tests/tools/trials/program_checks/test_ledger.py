@@ -125,6 +125,14 @@ def test_a_result_of_an_aborted_record_is_a_finding_and_its_absence_is_none():
     assert program.outcome(finishes(copies(ORDERS[:15])), scenario="aborted") == {"lost"}
 
 
+@pytest.mark.parametrize(("process", "end", "count"), [(copies, 17, 1), (in_pairs, 20, 4)])
+def test_the_count_of_aborted_records_never_exceeds_those_that_were_aborted(process, end, count):
+    program = Program(process)
+    history = program.history(finishes(process(ORDERS[:end])), scenario="aborted")
+    [finding] = program.check(history).findings
+    assert (finding.kind, finding.count) == ("aborted-processed", count)
+
+
 def test_the_malformed_record_may_have_one_result_and_must_take_no_other():
     program = Program()
     input_text = InputText(("in", -1), "k1", "not JSON")
