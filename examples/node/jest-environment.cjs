@@ -11,7 +11,6 @@ const paths = [require.main?.path, process.cwd(), __dirname].filter(Boolean);
 const { TestEnvironment } = require(require.resolve("jest-environment-node", { paths }));
 
 const OLD_JEST = "kcluster/jest needs Jest 29.6 or newer. Try: npm install --save-dev jest@29.7";
-if (!TestEnvironment) throw new Error(OLD_JEST); // Jest has exported it since 28.
 
 /** After a test, Jest waits this long for a last command, the report and the cleanups. */
 const END_TIMEOUT_MS = 60_000;

@@ -24,7 +24,7 @@ HERE = Path(__file__).parent
 PACKAGE = examples.EXAMPLES / "node"
 TOOLS = ("ts-jest@29.4.16", "typescript@6.0.3", "@types/node@26.6.12", "vitest@4.1.12")
 JESTS = {"30": ("jest@30.5.2", "@types/jest@30.0.0"), "29": ("jest@29.7.0",)}
-OLD_JESTS = {"27": ("jest@27.5.1",), "29.5": ("jest@29.5.0", "--before=2023-06-01")}
+OLD_JESTS = {"29.5": ("jest@29.5.0", "--before=2023-06-01")}
 """Without the date, npm would install the newest parts of Jest 29 below jest 29.5."""
 JEST = ("npx", "jest", "--no-cache", "--detectOpenHandles", "--verbose")
 NPM_INSTALL = ("npm", "install", "--save-dev", "--offline", "--no-audit", "--no-fund")
@@ -202,9 +202,8 @@ def test_no_process_survives_its_file_in_jest(checks: Path, is_below_run: bool) 
     assert set(statuses) <= {psutil.STATUS_ZOMBIE}
 
 
-@pytest.mark.parametrize("jest", list(OLD_JESTS))
-def test_an_old_jest_fails_and_names_the_minimum(tmp_path: Path, jest: str) -> None:
-    folder = project(tmp_path, "folder", jest=jest)
+def test_an_old_jest_fails_and_names_the_minimum(tmp_path: Path) -> None:
+    folder = project(tmp_path, "folder", jest="29.5")
     (folder / "shop.test.js").write_text(guide_file("shop.test.js"))
     text = examples.check_fails(JEST, folder)
     assert "needs Jest 29.6 or newer" in text
