@@ -44,9 +44,9 @@ def parse_number(text: str, *, is_size: bool = False) -> int | float:
         value: int | float = int(digits) * factor
     else:
         value = float(digits) * factor
-        if value == float("inf"):
-            raise ValueError(f"{text!r} is too large")
         value = int(value) if value.is_integer() else value
+    if value >= 2**63:  # No field of Kafka's protocol or of our own messages holds more.
+        raise ValueError(f"{text!r} is too large")
     return -value if sign == "-" else value
 
 
@@ -104,8 +104,8 @@ def parse_duration_ms(text: str) -> int:
             raise InvalidInput(f"{text!r} is not a time", why, "5s").about(text)
         total_ms += float(part[1].replace("_", "")) * factor
         position = part.end()
-    if total_ms >= 1e15:
-        why = "that is more than 30,000 years"
+    if total_ms >= 9e12:  # Python waits for at most `threading.TIMEOUT_MAX`, or 2^63 ns.
+        why = "that is more than 285 years"
         raise InvalidInput(f"{text!r} is too long", why, "5s").about(text)
     return int(total_ms)
 

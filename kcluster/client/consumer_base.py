@@ -549,6 +549,8 @@ class ConsumerBase(ClientRunner):
         positions after all records that `poll` has returned. Raises ApiError when the group
         refuses, for example because a partition now belongs to another member."""
         group_id = self._require_group_id()
+        if offsets and max(offsets.values()) >= 2**63:
+            raise ArgumentError("commit: an offset must be less than 2**63")
         group = self._core.group
         self._put_back_unread_records()
         if group is None:

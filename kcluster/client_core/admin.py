@@ -21,8 +21,9 @@ from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
 from kcluster.client_core.exchange import BrokerExchange, OutgoingRequest, second_connection_id
-from kcluster.errors import ApiError, ErrorCode, KclusterError
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, KclusterError
 from kcluster.wire.apis import api_of
+from kcluster.wire.codec.frame import encode_request
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataResponse
@@ -313,6 +314,13 @@ class AdminCore:
         version = (
             api_of(request).versions.high if send_request.version is None else send_request.version
         )
+        try:
+            encode_request(request, version)
+        except InvalidInput as error:
+            # The driver would raise this error in whichever call is waiting.
+            if not running.is_done:
+                self._finish_operation(running, None, error)
+            return
         self.exchange.send_to_any(
             request,
             version,

@@ -46,6 +46,8 @@ from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.client_core.producer_transactions import ProducerTransactions
 from kcluster.client_core.topic_view import TopicView
 from kcluster.errors import ErrorCode, RemoteProtocolError
+from kcluster.wire.codec.frame import encode_request
+from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 from kcluster.wire.messages.produce import PartitionProduceResponse, ProduceRequest, ProduceResponse
 from kcluster.wire.records.batches import TRANSACTIONAL, Header
 
@@ -131,7 +133,7 @@ class ProducerCore:
         """Add a record to the open batch of its partition. The caller checks `is_full` first.
 
         Raises an error for a transactional producer without an open transaction, or if the
-        transaction can only be aborted."""
+        transaction can only be aborted, and InvalidInput for a name that no request can hold."""
         topic_state = self._open_topic(topic, now_ms)
         delivery = Delivery(None, -1)
         if topic_state.view.leaders and not topic_state.waiting:
@@ -209,6 +211,8 @@ class ProducerCore:
             self.transactions.check_open()
         topic_state = self._topics.get(topic)
         if topic_state is None:
+            # One name that cannot be sent would stop the Metadata requests for all topics.
+            encode_request(MetadataRequest(topics=[MetadataRequestTopic(name=topic)]), 12)
             # Java's producer begins at random, too (KIP-480). Otherwise all short programs would
             # write to the same partition.
             topic_state = self._topics[topic] = TopicState(

@@ -189,11 +189,12 @@ def test_a_request_names_the_value_that_does_not_fit(topic, why, version):
 
 
 @pytest.mark.parametrize("version", [2, 7])
-def test_a_response_cuts_a_long_string_at_the_end_of_a_character(version):
-    result = CreatableTopicResult(name="x" * 32_767, error_message="ab" + "€" * 20_000)
+def test_a_response_keeps_both_ends_of_a_long_string(version):
+    result = CreatableTopicResult(name="x" * 32_767, error_message="a" + "€" * 20_000 + "why")
     data = encode(CreateTopicsResponse(topics=[result]), version)
     [decoded] = decode(CreateTopicsResponse, data, version).topics
-    assert (decoded.name, decoded.error_message) == (result.name, "ab" + "€" * 10_921)
+    assert decoded.name == result.name
+    assert decoded.error_message == "a" + "€" * 5_460 + "..." + "€" * 5_459 + "why"
 
 
 def test_a_stored_record_may_have_a_long_string():

@@ -35,6 +35,8 @@ NOT_STEADY = (
     f" machine must be idle, and a JVM needs --warm-up {JVM_WARM_UP_S:.0f} or more."
 )
 
+BATCH_BYTES_MAX = 100 << 20
+
 app = typer.Typer(name="bench", help="Measure the speed of a cluster.", no_args_is_help=True)
 
 
@@ -97,6 +99,9 @@ def produce(
         round_s=duration,
         round_bytes=_parse_size(size),
     )
+    if max(settings.batch_bytes, settings.record_bytes) > BATCH_BYTES_MAX:
+        why = "Kafka's default for socket.request.max.bytes admits no larger request"
+        raise InvalidInput("a record and a batch may have at most 100M", why, "--batch-size 64k")
     if bootstrap is None:
         targets = [_resolve_target(cluster, hint="--cluster dev")]
     else:

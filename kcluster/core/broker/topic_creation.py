@@ -6,6 +6,7 @@ Metadata creates the topics that a client wants to use, and FindCoordinator crea
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
@@ -36,7 +37,9 @@ def create_topics(
     on_result: OnCreated,
     client_id: str | None = None,
 ) -> None:
-    """Have the controller create topics, and call `on_result` with its response in a later turn."""
+    """Have the controller create topics, and call `on_result` with its response in a later turn.
+
+    A string that does not fit its field is reported at once."""
 
     def on_response(later_turn: Turn, error: int, body: memoryview | None) -> None:
         results = []
@@ -45,7 +48,12 @@ def create_topics(
             results = decode(CreateTopicsResponse, body, VERSION, max_objects=len(body)).topics
         on_result(later_turn, ErrorCode(error), results)
 
-    request = encode(CreateTopicsRequest(topics=topics, timeout_ms=timeout_ms), VERSION)
+    try:
+        request = encode(CreateTopicsRequest(topics=topics, timeout_ms=timeout_ms), VERSION)
+    except struct.error:
+        # Earlier releases stored topologies of streams groups with strings of any length.
+        on_result(turn, ErrorCode.INVALID_REQUEST, [])
+        return
     forwards.send(
         turn=turn,
         api_key=CreateTopicsRequest.KEY,

@@ -75,8 +75,10 @@ def _append_records(parts: list[Any], out: list[bytes], records: Any) -> None:
 
 
 def _cut_string(encoded: bytes) -> bytes:
-    """Cut a string to the size of its field, at the end of a character."""
-    return encoded[:STRING_BYTES_MAX].decode(errors="ignore").encode()
+    """Cut the middle out of a string, so that it fits its field. An error message that quotes a
+    long name may have its reason at either end."""
+    half = (STRING_BYTES_MAX - len("...")) // 2
+    return (encoded[:half] + b"..." + encoded[-half:]).decode(errors="ignore").encode()
 
 
 def _refuse_string(encoded: bytes) -> NoReturn:

@@ -146,19 +146,26 @@ def response_frame(
     return _prepend_header(head, body)
 
 
+def encode_request(request: Message, version: int) -> list[Any]:
+    """Encode the body of a request. Raises InvalidInput for a number or a string that does not fit
+    its field."""
+    try:
+        return encode_parts(request, version)
+    except (struct.error, UnicodeEncodeError):
+        if why := describe_unfit_value(request, version):
+            what = f"a value does not fit into the {api_of(request).name} request"
+            raise InvalidInput(what, why) from None
+        raise
+
+
 def request_frame(
     request: Message, version: int, correlation_id: int, client_id: str | None
 ) -> list[Any]:
     """Encode a request as a frame with its length prefix, and return it as a list of parts.
 
-    Raises InvalidInput for a number or a string that does not fit its field."""
+    Raises InvalidInput as `encode_request` does."""
     api = api_of(request)
-    try:
-        body = encode_parts(request, version)
-    except (struct.error, UnicodeEncodeError):
-        if why := describe_unfit_value(request, version):
-            raise InvalidInput(f"a value does not fit into a {api.name} request", why) from None
-        raise
+    body = encode_request(request, version)
     name = b"" if client_id is None else client_id.encode()
     head = (
         _REQUEST.pack(api.key, version, correlation_id, -1 if client_id is None else len(name))

@@ -5,6 +5,7 @@ The plugin `server_logs` fails these tests for a traceback in a log.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import random
 import select
@@ -14,8 +15,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from kcluster import Cluster
+from kcluster import AsyncAdmin, Cluster
 from kcluster.client.transport.connect import parse_bootstrap
+from kcluster.errors import InvalidInput
 from kcluster.wire.apis import APIS
 from kcluster.wire.codec.fields import fields_of
 from kcluster.wire.codec.message import Message
@@ -73,6 +75,9 @@ def sweep(cluster: Cluster, cases: list[LimitCase]) -> None:
             send_to_all(addresses, frame)
         except ConnectionRefusedError:
             pytest.fail(f"a broker has ended after {cases[number - 1]}")
+        if case.api.name == "AlterClientQuotas":  # A quota is used only by the next request.
+            write = LimitCase(BY_NAME["Produce"], 9, ("acks",), 1)
+            send_to_all(addresses, request_bytes(write, "", bytes(16)))
     for address in addresses:
         list_and_describe(address)
     assert process_ids(cluster) == pids
@@ -169,3 +174,28 @@ def list_and_describe(address: tuple[str, int]) -> None:
     for resource in ask(BY_NAME["ListConfigResources"].request_class()).config_resources:
         described = DescribeConfigsResource(resource.resource_type, resource.resource_name, None)
         ask(DescribeConfigsRequest(resources=[described]))
+
+
+@pytest.mark.extended
+def test_a_value_that_does_not_fit_fails_only_its_own_call(cluster: Cluster) -> None:
+    too_long = "x" * 32_768
+    cluster.topic("orders")
+    with cluster.producer() as producer:
+        with pytest.raises(InvalidInput):
+            producer.send(too_long, "lost")
+        producer.wait(producer.send("orders", "tea"))
+
+    async def call_side_by_side() -> list[object]:
+        async with AsyncAdmin(cluster.bootstrap) as admin:
+            calls = admin.describe_group(too_long), admin.broker_ids()
+            return await asyncio.gather(*calls, return_exceptions=True)
+
+    refused, ids = asyncio.run(call_side_by_side())
+    assert (type(refused), ids) == (InvalidInput, [1, 2])
+
+
+@pytest.mark.extended
+def test_a_consumer_with_the_longest_client_id_joins_its_group(cluster: Cluster) -> None:
+    cluster.topic("orders").send("tea")
+    with cluster.consumer("orders", group_id="billing", client_id="x" * 32_767) as consumer:
+        assert [record.value for record in consumer.read_to_end()] == [b"tea"]

@@ -26,8 +26,8 @@ pytestmark = [pytest.mark.live, pytest.mark.usefixtures("live_home")]
 DEADLINE_S = 1.5
 """A command that runs for longer is interrupted. Many of these numbers ask for a long wait."""
 
-NUMBERS = [-(2**63) - 1, -1, 0, 2**15, 2**31, 2**63, 2**64, 10**400]
-TIMES = ["0", "30d", "10000000d"]
+NUMBERS = [-(2**63) - 1, -1, 0, 2**15, 2**31, 2**63 - 1, 10**400]
+TIMES = ["0", "30d", "100000d", "10000000d"]
 NUMBER_METAVARS = ("BYTES", "SIZE", "RATE", "PERCENT", "POSITION", "ID")
 
 BASE_LINES = {
@@ -93,7 +93,8 @@ def test_a_sample_of_the_numbers_ends_in_no_traceback(cluster: Cluster) -> None:
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("name", LINES)
 def test_no_number_ends_in_a_traceback(cluster: Cluster, name: str) -> None:
-    assert not failures(cluster, LINES[name])
+    found = failures(cluster, LINES[name])
+    assert not found, found
 
 
 def failures(cluster: Cluster, lines: list[list[str]]) -> str:
@@ -102,9 +103,8 @@ def failures(cluster: Cluster, lines: list[list[str]]) -> str:
         errors = run_until_deadline([word.replace("CLUSTER", cluster.name) for word in line])
         if "Traceback" in errors and not errors.rstrip().endswith("KeyboardInterrupt"):
             found.append(f"{' '.join(line):.150}\n{errors[-600:]}")
-        if line[0] == "down":
-            break
-        cluster.repair()
+        if line[0] != "down":
+            cluster.repair()
     return "\n".join(found)
 
 

@@ -61,7 +61,7 @@ ORDINARY: dict[str, Any] = {
 default."""
 
 ORDINARY_IN: dict[str, dict[str, Any]] = {
-    "AlterClientQuotas": {"key": "producer_byte_rate", "value": 1e9},
+    "AlterClientQuotas": {"key": "producer_byte_rate", "value": 1e9, "entity_name": "sweep"},
     "AlterConfigs": {"name": "retention.ms", "value": "-1"},
     "AlterUserScramCredentials": {"mechanism": 1, "deletions": None},
     "ConsumerGroupHeartbeat": {"topic_partitions": [], "subscribed_topic_regex": None},
@@ -125,7 +125,7 @@ def _limits(kind: WireType) -> list[Any]:
         half = 1 << 8 * kind.size - 1
         return [-half, -1, half - 1]
     if kind.name == "float64":
-        return [-math.inf, math.nan, sys.float_info.min, sys.float_info.max, math.inf]
+        return [-math.inf, math.nan, math.ulp(0.0), sys.float_info.max, math.inf]
     return []
 
 

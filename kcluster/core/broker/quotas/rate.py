@@ -58,7 +58,7 @@ class Rate(msgspec.Struct, eq=False):
         if rate <= self.limit:
             return 0
         wait_ms = (rate - self.limit) / self.limit * span_ms
-        return min(math.floor(wait_ms + 0.5), LONGEST_MS)
+        return math.floor(min(wait_ms + 0.5, LONGEST_MS))  # A tiny limit makes the wait infinite.
 
     def is_only_value_in_window(self, value: float) -> bool:
         """Whether the `value` that was just recorded is the only one in all samples."""

@@ -40,6 +40,7 @@ from kcluster.core.purgatory import DelayedCall
 from kcluster.core.traces import MemberChangeKind
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
+from kcluster.wire.codec.types import STRING_BYTES_MAX
 from kcluster.wire.messages.join_group import JoinGroupRequest
 
 if TYPE_CHECKING:
@@ -186,7 +187,9 @@ def _check_group_size(
 
 
 def _new_member_id(shard: GroupShard, prefix: str) -> str:
-    return f"{prefix}-{shard.new_member_id()}"
+    """Return a member id that fits into a request, however long the client id or instance id is."""
+    suffix = f"-{shard.new_member_id()}"
+    return prefix.encode()[: STRING_BYTES_MAX - len(suffix)].decode(errors="ignore") + suffix
 
 
 def _join_again(shard: GroupShard, group: ClassicGroup, join: JoinAttempt, turn: Turn) -> None:
