@@ -205,9 +205,18 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
         has_table = project is not None and project.brokers.config
         if not (self.config or self.unset or has_table or self.previous_cluster_file.options):
             return
-        from kcluster.cluster.start_configs import merge_configs  # noqa: PLC0415 - most starts have no configs
+        from kcluster.cluster.start_configs import StartRequest, merge_configs  # noqa: PLC0415 - most starts have no configs
 
-        configs = merge_configs(self, project)
+        request = StartRequest(
+            config=self.config or {},
+            typed_configs=self.typed_configs or (),
+            unset=self.unset,
+            reader=self.reader,
+            is_for_image=self.is_for_image,
+            is_new=self.is_new,
+            previous_cluster_file=self.previous_cluster_file,
+        )
+        configs = merge_configs(request, project)
         for note in configs.notes:
             self.warn(note)
         self._move_node_id_to_first_id(configs.options)

@@ -16,8 +16,8 @@ Only a value of the first kind may make the cluster delete more records.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
@@ -36,7 +36,6 @@ from kcluster.supervisor_client.option_names import check_start_configs
 
 if TYPE_CHECKING:
     from kcluster.cluster.project.file import Project
-    from kcluster.cluster.spec import ClusterSpec
 
 TYPED: Final = "-X"
 IMAGE: Final = "image"
@@ -44,6 +43,18 @@ PROGRAM: Final = "program"
 DEFAULTS: Final = "defaults"
 """The source of the defaults of -X. If the start has a project's file, its path is appended, so
 that a start in another directory does not drop them."""
+
+
+class StartRequest(NamedTuple):
+    """What a start says about broker configs. `ClusterSpec` describes these fields."""
+
+    config: Mapping[str, str]
+    typed_configs: Collection[str]
+    unset: Sequence[str]
+    reader: str
+    is_for_image: bool
+    is_new: bool
+    previous_cluster_file: ClusterFile
 
 
 class StartConfigs(msgspec.Struct):
@@ -78,11 +89,11 @@ class StartConfigs(msgspec.Struct):
         self.sources |= _only(previous.option_sources, {name})
 
 
-def merge_configs(spec: ClusterSpec, project: Project | None) -> StartConfigs:
+def merge_configs(spec: StartRequest, project: Project | None) -> StartConfigs:
     """Return the broker configs for this start. Raises UsageError if one is not accepted."""
     previous = spec.previous_cluster_file
-    given = dict(spec.config or {})
-    explicit = _only(given, canonical_names(spec.typed_configs or ()))
+    given = dict(spec.config)
+    explicit = _only(given, canonical_names(spec.typed_configs))
     explicit_names = canonical_names(explicit)
     unset_names = _check_unset(spec.unset, explicit_names, previous)
 
@@ -166,7 +177,7 @@ def _check_unset(unset: Iterable[str], explicit: set[str], previous: ClusterFile
 
 
 def _keep_typed_config(
-    configs: StartConfigs, name: str, previous: ClusterFile, spec: ClusterSpec
+    configs: StartConfigs, name: str, previous: ClusterFile, spec: StartRequest
 ) -> None:
     """Keep an option -X of an earlier start, and warn if a file or a variable has another value."""
     typed = _only(previous.options, {name})
@@ -194,7 +205,7 @@ def _validate(configs: StartConfigs, given_names: set[str]) -> None:
     configs.notes = msgspec.structs.replace(checked, no_effect=no_effect).no_effect_warnings()
 
 
-def _how_to_change(spec: ClusterSpec, config: str) -> str:
+def _how_to_change(spec: StartRequest, config: str) -> str:
     return f"to change it, start with {'-X' if spec.reader == 'up' else 'the config'} {config}"
 
 

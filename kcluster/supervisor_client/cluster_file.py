@@ -11,6 +11,7 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import os
+import re
 import shlex
 from pathlib import Path
 from typing import Final
@@ -25,7 +26,6 @@ from kcluster.config.releases import LIKE_KAFKA
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.entries import CONTENTS, own_entries, own_names
 from kcluster.supervisor_client.listener_options import ExtraListener, connectable_host
-from kcluster.supervisor_client.sasl_mechanisms import parse_mechanisms
 from kcluster.wire.security import Security
 from kcluster.world import platform
 
@@ -33,6 +33,9 @@ FIRST_PORT: Final = 19092
 
 SETTINGS_COPY: Final = ".kcluster_settings"
 """The second copy of cluster.json, from which a damaged or missing file is repaired."""
+
+EPHEMERAL_NAME = re.compile(r"kcluster-[a-zA-Z0-9._-]+-[a-z0-9_]{8}")
+"""Names that `tempfile.mkdtemp` gives to the directories of ephemeral clusters."""
 
 KEPT_TOPICS_FILE: Final = ".kcluster_kept_topics"
 """In the coordinator's directory, the topics whose retention a restore has turned off."""
@@ -176,15 +179,17 @@ def _has_lost_cluster_file(directory: Path) -> bool:
 
     A snapshot has the directories of servers too, but neither logs nor the copy of the settings."""
     try:
-        if not ((directory / SETTINGS_COPY).exists() or (directory / "logs").is_dir()):
+        # Only a lasting cluster has the copy, but earlier releases did not write it.
+        seems_lasting = (directory / "logs").is_dir() and not EPHEMERAL_NAME.fullmatch(
+            directory.name
+        )
+        if not (seems_lasting or (directory / SETTINGS_COPY).exists()):
             return False
         if not own_entries(directory, Entry.SERVER, Entry.IN_SERVER):
             return False
     except OSError:
         return False
-    from kcluster.supervisor_client.ephemeral import is_ephemeral_directory  # noqa: PLC0415 - it imports this module
-
-    return not (is_ephemeral_directory(directory) or platform.is_directory_claimed(directory))
+    return not platform.is_directory_claimed(directory)
 
 
 def _repair_hint(path: Path) -> str:
@@ -214,6 +219,8 @@ def _repair_hint(path: Path) -> str:
 
 def _strictest_cluster_file(directory: Path) -> ClusterFile:
     """Return settings for a cluster whose own are unknown, with the brokers that have data."""
+    from kcluster.supervisor_client.sasl_mechanisms import parse_mechanisms  # noqa: PLC0415 - rarely needed
+
     brokers = brokers_with_data(directory)
     has_tls = os.path.exists(security_dir(directory) / "broker.pem")  # noqa: PTH110 - never raises
     return ClusterFile(

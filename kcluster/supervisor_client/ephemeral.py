@@ -10,13 +10,12 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 from pathlib import Path
 from typing import Final
 
 from kcluster.basics.paths import is_same_directory
 from kcluster.errors import UsageError
-from kcluster.supervisor_client.cluster_file import read_cluster
+from kcluster.supervisor_client.cluster_file import EPHEMERAL_NAME, read_cluster
 
 MEMORY = "/dev/shm"
 """A directory in memory, which Linux has."""
@@ -29,9 +28,6 @@ SESSIONS: Final = "/run/systemd/seats"
 
 REGULAR_UID_MIN: Final = 1000
 """The smallest user id of a regular user. Smaller ones belong to the system."""
-
-_EPHEMERAL_NAME = re.compile(r"kcluster-[a-zA-Z0-9._-]+-[a-z0-9_]{8}")
-"""Names that `tempfile.mkdtemp` gives to the directories of ephemeral clusters."""
 
 
 def make_ephemeral_directory(name: str, *, in_memory: bool = False) -> Path:
@@ -85,7 +81,7 @@ def needs_syncs(directory: Path) -> bool:
 
 def is_ephemeral_directory(directory: Path) -> bool:
     """Whether `up --ephemeral` has created the directory, so that its data may be missing."""
-    has_such_name = _EPHEMERAL_NAME.fullmatch(directory.name) is not None
+    has_such_name = EPHEMERAL_NAME.fullmatch(directory.name) is not None
     return has_such_name and any(map(directory.is_relative_to, ephemeral_parent_dirs()))
 
 

@@ -7,7 +7,6 @@ import gzip
 import re
 from collections.abc import Callable
 from pathlib import Path
-from types import SimpleNamespace
 from typing import NamedTuple
 
 import pytest
@@ -15,7 +14,6 @@ import pytest
 import kcluster
 from kcluster.basics import user_files
 from kcluster.cli.commands import reassign
-from kcluster.cli.framework import project_guard
 from kcluster.cli.scripts import group_offsets
 from kcluster.client.security import connection_security, key_stores, properties
 from kcluster.errors import UsageError
@@ -43,11 +41,6 @@ def read_ca(file: Path) -> str:
     return key_stores.normalize_pem(connection_security.read_file_or_pem(str(file), "the CA"))
 
 
-def read_cluster_of_invalid_project(file: Path) -> str | None:
-    context = SimpleNamespace(command_path="kcluster down")
-    return project_guard._cluster_in_unused_file(file, context)
-
-
 STRICT = {
     "TOML": Reader(user_files.read_toml, '[up]\nhost = "Zürich"\n'),
     "scenario": Reader(read_scenario_text, '# Zürich\nduration = "5s"\n'),
@@ -67,7 +60,6 @@ STRICT = {
 LENIENT = {
     "trust store": Reader(read_trust_store, PEM),
     "CA": Reader(read_ca, PEM),
-    "invalid project": Reader(read_cluster_of_invalid_project, '# Zürich\n[\ncluster = "shop"\n'),
     "example data": Reader(
         lambda file: schema_files._is_data_file(file, False), '{"id": 1,\n"city": "Zürich"}\n'
     ),

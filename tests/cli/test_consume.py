@@ -72,6 +72,7 @@ VALUES = {
     "--share": "--share workers",
     "--ack": "--ack release",
     "--from POSITION": "--from 5",
+    "--until": "--until 9",
     "--grep": "--grep ann",
     "-p": "-p 0",
     "-f": "-f %s",

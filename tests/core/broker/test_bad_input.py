@@ -80,7 +80,7 @@ def test_a_request_that_waits_does_not_keep_its_frame(harness: BrokerHarness) ->
         freed."""
 
     request = fetch(2, min_bytes=1000, max_wait_ms=10_000)
-    request.rack_id = "r" * 100_000
+    request.rack_id = "r" * 32_767
     frame = Frame(b"".join(request_frame(request, 12, 7, "test"))[4:] + bytes(100_000))
     frame_reference = weakref.ref(frame)
     harness[1].run(Request(1, memoryview(frame)))

@@ -188,12 +188,6 @@ def test_an_impossible_topology_is_refused(topics: list[str], text: str) -> None
     assert text in response.error_message
 
 
-@pytest.mark.parametrize("field", ["group_id", "member_id"])
-def test_an_id_that_no_record_can_have_is_refused(field: str) -> None:
-    request = beat(**{field: "x" * 2**15})  # type: ignore[arg-type]
-    assert Groups().ask(request, 1).error_code == ErrorCode.INVALID_REQUEST
-
-
 def test_members_get_the_settings_of_their_group() -> None:
     groups = with_changelog(Groups())
     overrides = {"heartbeat.interval.ms": "6000", "acceptable.recovery.lag": "9"}

@@ -140,7 +140,8 @@ def test_the_original_of_a_copied_database_is_watched_and_that_of_a_log_is_not(p
     assert "shop.db" in files.find_change().text
 
 
-def test_without_a_repository_small_siblings_are_copied(tmp_path):
+def test_without_a_repository_small_siblings_are_copied(tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
     for name in ("p/app/app.py", "p/data/shop.csv", "p/data/README.md", "p/settings.ini"):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text("a")
