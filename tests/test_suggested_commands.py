@@ -41,6 +41,7 @@ EXCEPTIONS = {
     "The text names a command, but does not suggest that the user run it.": [
         ("cli/commands/run.py", "the cluster of kcluster run"),
         ("cli/consumer_worker.py", "does not accept"),
+        ("cli/records/produce_input.py", "is an export of"),
         ("cluster/program_env.py", "that `kcluster run` started"),
         ("config/groups.py", "A kcluster group coordinator"),
         ("pytest_plugin/__init__.py", "the cluster of `kcluster run`"),
@@ -60,6 +61,7 @@ EXCEPTIONS = {
         ("cli/scripts/producer_perf_test.py", "writes no keys"),
         ("config/brokers.py", "the same protocol"),
         ("config/unsupported.py", "`kcluster "),
+        ("tools/copy/schema_ids.py", "to re-encode the records"),
     ],
     "The text becomes part of a hint, in a place where `runnable` finds its command.": [
         ("cli/scripts/catalog.py", "time {_CONSUME}"),
@@ -76,6 +78,7 @@ EXCEPTIONS = {
         ("config/groups.py", "To allow this value"),
         ("core/broker/apis/describe_acls.py", "has no ACLs"),
         ("processes/servers/server.py", "breakpoint()"),
+        ("processes/supervisor/snapshots.py", "sets it again"),
         ("registry/routes.py", "The registry cannot read it"),
         ("tui/web/server.py", "kcluster top --web"),
     ],

@@ -123,17 +123,21 @@ class TargetTopic:
     def _retention_error(self, what: str, why: str, *, has_partitions: bool) -> InvalidInput:
         """Return the error, with the commands after which the same import is correct."""
 
-        def command(name: str, options: str = "") -> str:
+        def topic_command(name: str, options: str = "") -> str:
             return command_with_name(f"topic {name}", self._name, f"{options}{self._at}")
 
         keep = " -X retention.ms=-1"
         is_missing = self._is_missing and not self._is_created
         if not (self._has_noted_placement or (has_partitions and is_missing)):
-            return InvalidInput(what, why, command("create" if is_missing else "config", keep))
+            return InvalidInput(
+                what, why, topic_command("create" if is_missing else "config", keep)
+            )
         # The next import finds an existing topic, so it keeps the partition numbers of its lines.
         why += "; in the command below, replace N with the number of partitions of the source topic"
-        hint = command("create", f" -p N{keep}")
-        return InvalidInput(what, why, hint if is_missing else f"{command('delete')} && {hint}")
+        hint = topic_command("create", f" -p N{keep}")
+        return InvalidInput(
+            what, why, hint if is_missing else f"{topic_command('delete')} && {hint}"
+        )
 
 
 def _has_topic(admin: Admin, name: str) -> bool:

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final, Self
 
 from kcluster.basics import clock
-from kcluster.basics.command_hints import runnable
+from kcluster.basics.command_hints import runnable, with_runnable_commands
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import join_truncated, pluralize, printable, similar_names
 from kcluster.client.admin import connect_admin
@@ -157,7 +157,8 @@ class ClusterCopy:
         if self._schemas is not None:
             plan.schemas = self._schemas.plan_lines()
             plan.refusals += [
-                CopyProblem("schemas", text, OTHER_WAYS) for text in self._schemas.conflicts
+                CopyProblem("schemas", text, with_runnable_commands(OTHER_WAYS))
+                for text in self._schemas.conflicts
             ]
         if self._masks is not None:
             plan.masks = self._masks.plan_lines()

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from kcluster.basics.command_hints import with_runnable_commands
 from kcluster.errors import UsageError
 from kcluster.registry.values import (
     KEY_HEADER,
@@ -73,7 +74,8 @@ class SchemaIdCheck:
                 self._parts_with_free_ids.add(part)
             return None
         what = f"the {part} at offset {offset} names the schema id {int.from_bytes(content[1:5])}"
-        hint = f"--from-registry URL compares and copies the schemas; {OTHER_WAYS}"
+        other_ways = with_runnable_commands(OTHER_WAYS)
+        hint = f"--from-registry URL compares and copies the schemas; {other_ways}"
         return UsageError(what, f"the source's registry is unknown, and {problem}", hint)
 
     def _find_problem(self, content: bytes) -> str:
