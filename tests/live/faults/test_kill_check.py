@@ -62,7 +62,7 @@ def test_the_report_begins_with_the_verdict_and_names_the_new_leaders(cluster: C
     assert (result.returncode, counts) == (0, COUNTS)
     assert other_topics == "no other topic had more than an ordinary failover"
     assert re.search(r"new leaders.*orders-0", result.stderr)
-    assert "only its own topic, load" in result.stderr
+    assert "only to its own topic, load" in result.stderr
     assert orders.records() == []
 
 
@@ -72,7 +72,7 @@ def test_the_check_stays_out_of_a_users_topic(cluster: Cluster) -> None:
     result = kill(cluster, "--leader-of load-0 --restart-after 100ms --check")
     assert result.returncode == 0
     assert result.stdout.startswith("✓ nothing lost in topic kcluster-load: ")
-    assert "so topic kcluster-load takes its place" in result.stderr
+    assert "so the load uses topic kcluster-load" in result.stderr
     stored = json.loads(kcluster("chaos", "report", "-c", cluster.name, "-o", "json").stdout)
     assert stored["load"]["topic"] == "kcluster-load"
     assert len(cluster.topic("kcluster-load").records()) == stored["acknowledged"]

@@ -371,7 +371,9 @@ def test_the_load_stays_out_of_a_users_topic(own_cluster: Callable[..., LiveClus
                 screen = Screen(app, pilot)
                 await screen.until_seen("load-0")
                 await screen.press("g")
-                await screen.until_seen("load --topic kcluster-load", "takes its place", "rec/s")
+                await screen.until_seen(
+                    "load --topic kcluster-load", "the load uses topic", "rec/s"
+                )
                 await screen.press("g")
                 await screen.until_seen("lost 0")
 
