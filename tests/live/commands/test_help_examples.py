@@ -78,10 +78,15 @@ def test_produce(shell: Shell) -> None:
     shell.write("lines.txt", "tea\nmilk\n")
     shell.example("kcluster produce orders --file lines.txt --rate 100", "2 records written")
     shell.example("kcluster produce orders --file lines.txt --whole", "written to orders-")
-    export = "kcluster consume orders --from start -e -o jsonl | kcluster produce copy -i jsonl"
-    shell.example(export, "(?s)placed by their keys.*34 records written to copy")
+    shell.example(
+        "kcluster consume orders --from start -e -o jsonl | kcluster produce copy -i jsonl",
+        "(?s)placed by their keys.*34 records written to copy",
+    )
     shell.run("kcluster topic delete copy && kcluster topic create copy -p 3", "")
-    shell.example(export, "34 records written to copy")
+    shell.example(
+        "kcluster consume orders --from start -e -o jsonl | kcluster produce copy -i jsonl",
+        "34 records written to copy",
+    )
     shell.run("kcluster consume copy -p 2 --from start -e", "Ada")
 
 
