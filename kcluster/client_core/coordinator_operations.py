@@ -29,6 +29,7 @@ from kcluster.client_core.partition_requests import partition_results
 from kcluster.client_core.results import GroupListing
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.codec.message import Message
+from kcluster.wire.messages.describe_cluster import DescribeClusterRequest
 from kcluster.wire.messages.metadata import MetadataResponse
 
 REPEATED: Final = NOT_YET | {ErrorCode.CONCURRENT_TRANSACTIONS}
@@ -217,7 +218,25 @@ def _possible_coordinators(
     response = yield from fetch_metadata([coordinator_type.topic])
     leaders = _partition_leaders(response)
     ids = {leader for leader, _ in leaders.values()} or {node.node_id for node in response.brokers}
+    if any(topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION for topic in response.topics):
+        ids = yield from _without_fenced_brokers(ids)
     return leaders, sorted(ids)
+
+
+def _without_fenced_brokers(ids: set[int]) -> Operation[set[int]]:
+    """Return those of the brokers that DescribeCluster lists, or all if it gives no list.
+
+    Our Metadata still lists a broker for some seconds after it was fenced. DescribeCluster leaves
+    it out at once (KIP-1073)."""
+    try:
+        response = yield SendRequest(ANY, DescribeClusterRequest(), timeout_ms=FIRST_TIMEOUT_MS)
+    except ApiError as error:
+        if error.code is not ErrorCode.UNSUPPORTED_VERSION:
+            raise
+        return ids
+    if response is None or response.error_code:
+        return ids
+    return ids & {broker.broker_id for broker in response.brokers}
 
 
 def _partition_leaders(response: MetadataResponse) -> Leaders:

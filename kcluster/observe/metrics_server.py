@@ -47,6 +47,7 @@ def serve_metrics(
     """Serve the metrics during the block, and yield their URL. The port 0 is any free one."""
     registry = CollectorRegistry()
     with ClusterCollector(cluster) as collector:
+        collector.start_refreshing()
         registry.register(collector)
         try:
             server = _MetricsServer(host, port, registry)
@@ -100,7 +101,8 @@ class _MetricsHandler(WSGIRequestHandler):
 
 
 class ClusterCollector:
-    """A Prometheus collector with the newest state of the cluster, which its threads renew."""
+    """A Prometheus collector with the state of the cluster. After `start_refreshing`, its threads
+    keep that state current."""
 
     def __init__(self, cluster: str) -> None:
         self._target = ConnectionTarget(cluster=cluster)
@@ -112,19 +114,19 @@ class ClusterCollector:
         self._readers: list[Reader] = []
         self._ended = threading.Event()
         self._problem: KclusterError | None = None
-        self._threads = [
-            threading.Thread(target=self._refresh_snapshots, daemon=True),
-            threading.Thread(target=self._refresh_groups, daemon=True),
-            threading.Thread(target=self._refresh_readers, daemon=True),
-        ]
+        self._threads: list[threading.Thread] = []
 
     def __enter__(self) -> ClusterCollector:
         timeout_ms = OUTAGE_GROUPS_MS if _lacks_leader_for_groups(self._snapshot) else GROUPS_MS
         self._renew_groups(timeout_ms)
         self._readers = self._describe_readers()
-        for thread in self._threads:
-            thread.start()
         return self
+
+    def start_refreshing(self) -> None:
+        for refresh in (self._refresh_snapshots, self._refresh_groups, self._refresh_readers):
+            thread = threading.Thread(target=refresh, daemon=True)
+            thread.start()
+            self._threads.append(thread)
 
     def __exit__(self, *exc: object) -> None:
         self._ended.set()
@@ -176,7 +178,7 @@ class ClusterCollector:
 
     def _describe_groups(self, timeout_ms: int) -> list[Group]:
         # No group exists before this topic does. A client cannot tell a missing topic from a hidden
-        # one, so it would wait for every broker in Metadata, also for one that has just died.
+        # one, so it would wait for every broker that is not fenced, also for one that is paused.
         if not any(partition.topic == OFFSETS_TOPIC for partition in self._snapshot.partitions):
             return []
         with connect_admin(self._target, timeout_ms, client_id=MONITORING_CLIENT_ID) as admin:

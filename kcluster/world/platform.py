@@ -25,6 +25,12 @@ from kcluster.basics import clock, open_files
 
 IS_LINUX = sys.platform.startswith("linux")
 
+DIRECTORY_SYNC_ERRORS = (errno.EINVAL, errno.ENOTSUP)
+"""Some network and shared file systems cannot sync a directory: see EINVAL in fsync(2)."""
+
+SYNC_THREADS = 8
+"""How many files `write_out` syncs at once."""
+
 # These are from Linux's fcntl.h. A Python that was built with old headers lacks the constants.
 _F_OFD_GETLK = 36
 _F_OFD_SETLK = 37
@@ -408,8 +414,7 @@ def sync_directory(directory: str | Path) -> None:
     try:
         sync_file(fd)
     except OSError as error:
-        # Some network and shared file systems cannot sync a directory: see EINVAL in fsync(2).
-        if error.errno not in (errno.EINVAL, errno.ENOTSUP):
+        if error.errno not in DIRECTORY_SYNC_ERRORS:
             raise
     finally:
         os.close(fd)
@@ -419,17 +424,23 @@ def write_out(paths: Iterable[Path]) -> None:
     """Wait until these files and directories have been sent to the device. The next
     `sync_file` on that device makes them durable (F_FULLFSYNC in fcntl(2) of macOS).
 
-    On macOS, sync(2) does not wait (xnu: MNT_NOWAIT in `sync_callback` of vfs_syscalls.c), so each
-    file gets an fsync. F_FULLFSYNC would flush the whole drive for each of them."""
-    if IS_LINUX:
-        os.sync()
-        return
-    for path in paths:
-        fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-        try:
-            os.fsync(fd)
-        finally:
-            os.close(fd)
+    Each file gets an fsync, because sync(2) would also wait for the data of all other programs.
+    Several are synced at once, so that the file system can commit them together."""
+    from concurrent.futures import ThreadPoolExecutor  # noqa: PLC0415 - only snapshots need it
+
+    with ThreadPoolExecutor(SYNC_THREADS) as threads:
+        list(threads.map(_write_out_one, paths))
+
+
+def _write_out_one(path: Path) -> None:
+    fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        os.fsync(fd)
+    except OSError as error:
+        if error.errno not in DIRECTORY_SYNC_ERRORS or not path.is_dir():
+            raise
+    finally:
+        os.close(fd)
 
 
 def write_at(

@@ -195,6 +195,25 @@ def test_all_brokers_list_their_groups_when_their_topic_is_hidden(code: ErrorCod
         run(cluster, group_operations.groups())
 
 
+class ListingDeadBrokers(Hiding):
+    """Metadata still lists the brokers that are down, as ours does for some seconds."""
+
+    def _MetadataRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        response = super()._MetadataRequest(broker, request)
+        response.brokers = [MetadataResponseBroker(node_id=id) for id in BROKERS]
+        return response
+
+
+def test_a_fenced_broker_is_left_out_only_if_the_topic_of_groups_does_not_exist() -> None:
+    cluster = ListingDeadBrokers()
+    cluster.down.add(COORDINATOR)
+    cluster.code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    assert run(cluster, group_operations.groups()) == []
+    cluster.code = ErrorCode.TOPIC_AUTHORIZATION_FAILED
+    with pytest.raises(ApiError):
+        run(cluster, group_operations.groups())
+
+
 def test_a_broker_that_returns_while_groups_are_listed_is_asked_too() -> None:
     class Returning(Hiding):
         def _ListGroupsRequest(self, broker: int, request: Any) -> Any:  # noqa: N802

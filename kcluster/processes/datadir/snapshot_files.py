@@ -209,7 +209,7 @@ def copy_cluster(cluster_dir: Path, names: Sequence[str], recovered_brokers: Seq
 def copied_paths(copy_dir: Path) -> Iterator[Path]:
     """Yield the result of `copy_cluster` or `prepare_restore`, and all that is below it.
 
-    These functions sync none of it, because one `platform.write_out` for all is much faster."""
+    These functions sync none of it, because `platform.write_out` syncs many files at once."""
     yield copy_dir
     for levels in (
         (Entry.PASSWORDS,),

@@ -14,7 +14,7 @@
     names       a reverse lookup by kcluster fails; on a real Mac it can take over 30 s
     psutil      cannot tell the available memory, nor the environment of the process 1; that of the
                 system's own `sh` and `sleep` is empty
-    calls       `macos_calls.py` has the rules for `sync`, `isatty`, `getpeername` and `sendfile`
+    calls       `macos_calls.py` has the rules for `isatty`, `getpeername` and `sendfile`
 
 Not imitated: kqueue, the flush of a drive by F_FULLFSYNC, the dangers of a fork, the limits of
 buffers and backlogs, psutil without root, and `sys.platform`, which other packages use as well.

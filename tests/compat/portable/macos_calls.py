@@ -33,7 +33,6 @@ def imitate() -> None:
     os.fsync = _fsync_and_log
     os.isatty = _isatty_as_macos
     os.sendfile = _sendfile_as_macos  # type: ignore[assignment]
-    os.sync = _sync_as_macos
     os.write = _write_as_macos
     socket.socket.getpeername = _getpeername_as_macos  # type: ignore[method-assign, assignment]
 
@@ -43,11 +42,6 @@ def _error(number: int) -> OSError:
 
 
 # --- files --------------------------------------------------------------------------------------
-
-
-def _sync_as_macos() -> None:
-    """A program cannot rely on any effect, because the call waits for nothing (`sync_callback` in
-    vfs/vfs_syscalls.c)."""
 
 
 def _fsync_and_log(file: Any) -> None:

@@ -17,6 +17,7 @@ from kcluster.client_core.exchange import BrokerExchange, OutgoingRequest, broke
 from kcluster.errors import ErrorCode
 from kcluster.wire.codec.message import decode, encode
 from kcluster.wire.messages import fetch, init_producer_id, list_offsets, metadata, produce
+from kcluster.wire.messages.describe_cluster import DescribeClusterBroker, DescribeClusterResponse
 from kcluster.wire.records.batches import (
     Record,
     build_batch,
@@ -205,6 +206,10 @@ class FakeCluster:
             ],
             topics=topics,
         )
+
+    def _DescribeClusterRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
+        brokers = [DescribeClusterBroker(broker_id=id) for id in BROKERS if id not in self.down]
+        return DescribeClusterResponse(brokers=brokers)
 
     def _InitProducerIdRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
         self._next_producer_id += 1

@@ -22,7 +22,7 @@ STORE = "KCLUSTER_TEST_SYNCED"
 """Names the directory of the records. It has a file for each inode that was synced."""
 
 ROOT = "KCLUSTER_TEST_DISK"
-"""Names the directory that a sync(2) covers."""
+"""Names the directory that stands for the disk."""
 
 
 def record(path):
@@ -35,13 +35,6 @@ def record(path):
     draft = Path(os.environ[STORE], f"draft-{threading.get_native_id()}")
     draft.write_bytes(data)
     draft.replace(draft.with_name(str(status.st_ino)))
-
-
-def record_all():
-    for directory, _, names in os.walk(os.environ[ROOT]):
-        for name in (".", *names):
-            with contextlib.suppress(FileNotFoundError):
-                record(Path(directory, name))
 
 
 def _recorded(path):
@@ -68,6 +61,5 @@ if __name__ == "__main__":
     command = interpreter.python_command
     interpreter.python_command = lambda *words: command(MODULE, *words)
     os.fsync = os.fdatasync = lambda fd: record(Path(f"/proc/self/fd/{fd}"))
-    os.sync = record_all
     del sys.argv[0]
     runpy.run_module(sys.argv[0], run_name="__main__", alter_sys=True)
