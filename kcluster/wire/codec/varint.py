@@ -40,7 +40,11 @@ def read_unsigned(buffer: Buffer, position: int, bits: int = 32) -> tuple[int, i
 
 def read_signed(buffer: Buffer, position: int) -> tuple[int, int]:
     """Read a 32-bit zigzag varint. Return its value and the position after it."""
-    value, position = read_unsigned(buffer, position)
+    value = buffer[position]
+    if value < 0x80:
+        position += 1
+    else:
+        value, position = read_unsigned(buffer, position)
     return (value >> 1) ^ -(value & 1), position
 
 

@@ -512,15 +512,31 @@ def split_header_and_records(batch: Buffer, position: int) -> tuple[BatchHeader,
 
 
 def _read_headers(body: bytes, at: int, stop: int, errors: str) -> tuple[list[Header], int]:
+    """Read the headers of a record. As in `_decode_records`, a length of one byte is read without a
+    function call, and the caller checks that the headers end with the record."""
     count, at = varint.read_signed(body, at)
     if not 0 < count <= (stop - at) // 2:
         raise RemoteProtocolError(f"{count} headers in a record")
     headers: list[Header] = []
+    name: bytes | None
+    content: bytes | None
     for _ in range(count):
-        name, at = _read_nullable_bytes(body, at, stop)
-        if name is None:
-            raise RemoteProtocolError("a record header without a name")
-        content, at = _read_nullable_bytes(body, at, stop)
+        length = body[at]
+        if length < 0x80 and not length & 1:
+            begin = at + 1
+            at = begin + (length >> 1)
+            name = body[begin:at]
+        else:
+            name, at = _read_nullable_bytes(body, at, stop)
+            if name is None:
+                raise RemoteProtocolError("a record header without a name")
+        length = body[at]
+        if length < 0x80 and not length & 1:
+            begin = at + 1
+            at = begin + (length >> 1)
+            content = body[begin:at]
+        else:
+            content, at = _read_nullable_bytes(body, at, stop)
         headers.append((name.decode("utf-8", errors), content))
     return headers, at
 
