@@ -102,13 +102,15 @@ def _to_bytes(value: Any) -> bytes:
     return bytes(_require_instance(bytes | bytearray | memoryview, value))
 
 
+_COMPACT_JSON: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+
+
 def _to_key_or_value(value: Any) -> bytes:
     if type(value) is str or not isinstance(value, Mapping | list):
         return _to_bytes(value)
     document = value if isinstance(value, list) else dict(value)
     try:
-        text = json.dumps(document, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
-        return text.encode()
+        return _COMPACT_JSON.encode(document).encode()
     except (TypeError, ValueError, RecursionError) as error:
         raise _NotJson(error) from None
 
@@ -149,17 +151,24 @@ def _to_headers(value: Any) -> list[tuple[str, bytes | None]]:
     """Convert the headers of a record, given as one pair, a list of pairs, or a dict."""
     if value is None:
         return []
-    if isinstance(value, Mapping):
-        value = value.items()
+    pairs: Iterable[Any]
+    if isinstance(value, list):
+        pairs = value
+    elif isinstance(value, tuple):
+        pairs = [value] if value and isinstance(value[0], str) else value
+    elif isinstance(value, Mapping):
+        pairs = value.items()
     elif isinstance(value, str | bytes):
         raise _WrongType
-    elif isinstance(value, tuple) and value and isinstance(value[0], str):
-        value = [value]
+    else:
+        pairs = _require_instance(Iterable, value)
     headers = []
-    for pair in _require_instance(Iterable, value):
-        if len(_require_instance(tuple | list, pair)) != 2:
-            raise _WrongType
-        headers.append((_require_instance(str, pair[0]), _HEADER_VALUE.coerce(pair[1])))
+    for pair in pairs:
+        match pair:
+            case [name, content] if isinstance(name, str):
+                headers.append((name, _HEADER_VALUE.coerce(content)))
+            case _:
+                raise _WrongType
     return headers
 
 
