@@ -13,9 +13,10 @@ import struct
 from typing import Final
 
 KEYS_KEPT: Final = 16_384
-"""How many hashes are cached, since keys are repeated often.
-
-A cached hash takes 0.1 us instead of 2 us."""
+CACHED_KEY_BYTES: Final = 32
+"""The hashes of this many keys of up to this length are cached, which takes 0.1 us instead of 1 or
+2 us. Short keys are often repeated. Longer ones, such as UUIDs, are mostly unique, and the cache
+would make them a third slower."""
 
 _SEED: Final = 0x9747B28C
 _MULTIPLIER: Final = 0x5BD1E995
@@ -23,7 +24,6 @@ _ROTATION: Final = 24
 _WORD: Final = 0xFFFFFFFF
 
 
-@functools.lru_cache(maxsize=KEYS_KEPT)
 def murmur2(data: bytes) -> int:
     """Return the 32-bit MurmurHash2 of the data as an unsigned number."""
     length = len(data)
@@ -31,14 +31,17 @@ def murmur2(data: bytes) -> int:
     whole = length & ~3
     for word in struct.unpack_from(f"<{whole >> 2}I", data):
         word = word * _MULTIPLIER & _WORD
-        word = (word ^ (word >> _ROTATION)) * _MULTIPLIER & _WORD
-        hash = (hash * _MULTIPLIER & _WORD) ^ word
+        hash = ((hash * _MULTIPLIER) ^ ((word ^ (word >> _ROTATION)) * _MULTIPLIER)) & _WORD
     if whole < length:
         hash = (hash ^ int.from_bytes(data[whole:], "little")) * _MULTIPLIER & _WORD
     hash = (hash ^ (hash >> 13)) * _MULTIPLIER & _WORD
     return hash ^ (hash >> 15)
 
 
+_cached_murmur2: Final = functools.lru_cache(maxsize=KEYS_KEPT)(murmur2)
+
+
 def partition_of_key(key: bytes, partitions: int) -> int:
+    hash = _cached_murmur2(key) if len(key) <= CACHED_KEY_BYTES else murmur2(key)
     # Java's hash is signed, and Java's producer clears the sign bit.
-    return (murmur2(bytes(key)) & 0x7FFFFFFF) % partitions
+    return (hash & 0x7FFFFFFF) % partitions

@@ -31,7 +31,7 @@ from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.client_core.acks_zero import AcksZeroTracker
 from kcluster.client_core.deliveries import DeliveredBatch, Delivery, FailedBatch, ProducerBatch
 from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, BrokerExchange
-from kcluster.client_core.partitioner import murmur2
+from kcluster.client_core.partitioner import partition_of_key
 from kcluster.client_core.produce_requests import produce_request, split_into_requests
 from kcluster.client_core.producer_id import NO_PRODUCER, IdempotentProducerId
 from kcluster.client_core.producer_partitions import (
@@ -409,8 +409,7 @@ class ProducerCore:
         and creates no object except the record's bytes."""
         if partition is None:
             if key is not None:
-                # The same as `partition_of_key`, without another call.
-                partition = (murmur2(key) & 0x7FFFFFFF) % len(topic_state.view.leaders)
+                partition = partition_of_key(key, len(topic_state.view.leaders))
             else:
                 partition = topic_state.current
         state = topic_state.partitions.get(partition)
@@ -428,8 +427,8 @@ class ProducerCore:
                 size += len(value)
             if key is not None:
                 size += len(key)
-            if headers:
-                size += sum(len(name) + len(text or b"") for name, text in headers)
+            for name, text in headers:
+                size += len(name) + len(text or b"")
             if size > limit:
                 builder = None
         if batch is None or builder is None:

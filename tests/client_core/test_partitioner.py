@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import random
+import sys
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -52,7 +53,14 @@ def test_keys_get_the_same_partition_as_in_kafka_python() -> None:
     for count in (1, 2, 3, 7, 12, 100):
         cluster = Partitions(count)
         for _ in range(300):
-            key = rng.randbytes(rng.randrange(20))
+            key = rng.randbytes(rng.randrange(70))
             assert partition_of_key(key, count) == reference_partitioner.partition(
                 "orders", key, key, None, None, cluster
             )
+
+
+def test_a_large_key_does_not_stay_in_memory() -> None:
+    key = bytes(100_000)
+    references = sys.getrefcount(key)
+    partition_of_key(key, 3)
+    assert sys.getrefcount(key) == references
