@@ -6,7 +6,7 @@ import enum
 import os
 import sys
 from collections.abc import Callable, Iterable
-from contextlib import ExitStack, closing, nullcontext, suppress
+from contextlib import ExitStack, closing, nullcontext
 from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -50,7 +50,7 @@ TIMEOUT_MS_MAX = 0x7FFFFFFF
 
 REGISTRY_S = 1.0
 """How long to wait for the schema registry when records are written without a schema. Its response
-is only needed to warn that the topic has a subject."""
+only shows whether the topic has a subject, and without it the records are written."""
 
 
 class InputFormat(enum.StrEnum):
@@ -148,6 +148,11 @@ def produce(
         "Encode each value, which is JSON, with the latest schema of this subject, or with this"
         " file, which is registered as TOPIC-value.",
     ),
+    no_schema: bool = flag(
+        "--no-schema",
+        "Write values without a schema although the registry has the subject TOPIC-value, such as"
+        " a malformed record for a test.",
+    ),
     key_schema: str | None = option(
         "--key-schema SUBJECT|FILE", "Encode each key, as --schema does for values."
     ),
@@ -182,6 +187,8 @@ def produce(
         why = "the value is a single record, but --file writes one record per line"
         hint = command_with_name("produce", topic, f" --file {shell_quote(str(file))}{at}")
         raise InvalidInput("a value and --file cannot be used together", why, hint)
+    if no_schema and schema is not None:
+        raise InvalidInput("--schema and --no-schema cannot be used together")
     checks_format = input_format is None and encoding != record_lines.BINARY
     if checks_format and value is not None:
         produce_input.check_is_no_export("the value", os.fsencode(value))
@@ -226,7 +233,7 @@ def produce(
                 note=output.note,
             )
         key_bytes = None
-    checks_subject = schema is None
+    checks_subject = schema is None and not no_schema
     brokers = connection_options.broker_target(cluster, bootstrap)
     with (
         transport_and_errors.open_transport(brokers) as transport,
@@ -249,7 +256,7 @@ def produce(
         )
         target = TargetTopic(topic, brokers, at, session)
         producer._set_topic_created_callback(target.on_created)
-        target.warn_if_name_is_a_partition()
+        target.check_name_is_no_partition()
         lines: Iterable[produce_input.Lines]
         if whole:
             lines = produce_input.read_whole(stream, session.read_chunk, is_json=schema is not None)
@@ -272,7 +279,7 @@ def produce(
             for block in produce_input.parse_blocks(lines, parse, session.block_records):
                 if checks_subject and any(map(_lacks_schema_id, block)):
                     checks_subject = False
-                    _warn_if_subject_exists(topic, cluster, bootstrap, registry)
+                    _check_has_no_subject(topic, cluster, bootstrap, registry)
                 if block:
                     is_jsonl = input_format is InputFormat.JSONL
                     records = target.prepare_block(block, partition) if is_jsonl else block
@@ -308,24 +315,24 @@ def _lacks_schema_id(record: InputRecord) -> bool:
     return not any(name.endswith(HEADER_ENDING.decode()) for name, _ in record.headers)
 
 
-def _warn_if_subject_exists(
-    topic: str, cluster: str, bootstrap: str | None, url: str | None
-) -> None:
-    """Print a note if the topic has a subject, because deserializers fail on values without a
-    schema."""
+def _check_has_no_subject(topic: str, cluster: str, bootstrap: str | None, url: str | None) -> None:
+    """Raise InvalidInput if the registry says that the topic has a subject, because deserializers
+    fail on values without a schema."""
     subject = f"{topic}-value"
-    with (
-        suppress(UsageError),
-        connection_options.find_registry(cluster, bootstrap, url) or nullcontext() as client,
-    ):
-        if client is not None:
+    try:
+        with connection_options.find_registry(cluster, bootstrap, url) or nullcontext() as client:
+            if client is None:
+                return
             client.timeout_s = REGISTRY_S
             client.retry_window_s = 0
             client.version(subject)
-            output.note(
-                f"topic {topic} has the subject {subject}, but these values are written without a"
-                f" schema, so its deserializers cannot read them; --schema {subject} encodes them"
-            )
+    except UsageError:
+        return
+    raise InvalidInput(
+        f"topic {topic} has the subject {subject}, but these values have no schema id",
+        "the deserializers of its consumers could not read them",
+        f"--schema {subject} encodes them; --no-schema writes them unchanged",
+    )
 
 
 def _parse_timeout_ms(option: str, text: str) -> int:

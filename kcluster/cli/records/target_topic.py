@@ -27,8 +27,8 @@ LOOKUP_MS: Final = 5000
 
 
 class TargetTopic:
-    """Warns of a topic that the user does not seem to mean, and refuses records that it would
-    delete at once. If this command has created the topic, records lose their partition numbers.
+    """Refuses a name with two readings, and records that the topic would delete at once. If
+    this command has created the topic, records lose their partition numbers.
 
     It sends requests only for a name that ends in a number, and for records that have a partition
     or a timestamp.
@@ -57,17 +57,20 @@ class TargetTopic:
         command = runnable(f"kcluster topic ls{self._at}")
         output.note(f"topic {self._name} did not exist, and was created; see {command}")
 
-    def warn_if_name_is_a_partition(self) -> None:
-        """Print a warning for a name such as `orders-0` if only the topic `orders` exists, because
-        other commands take that name for a partition."""
+    def check_name_is_no_partition(self) -> None:
+        """Raise InvalidInput for a name such as `orders-0` if only the topic `orders` exists,
+        because other commands take that name for a partition."""
         if (tp := parse_partition_name(self._name)) is None:
             return
-        topic, index = tp
         with suppress(ApiError), connect_admin(self._brokers, LOOKUP_MS) as admin:
-            if not _has_topic(admin, self._name) and _has_topic(admin, topic):
-                command = command_with_name("produce", topic, f" -p {index}{self._at}")
-                what = f"{self._name} is taken as a new topic, and not as a partition of {topic}"
-                output.warning(f"{what}; for that partition: {runnable(command)}")
+            is_topic = _count_partitions(admin, self._name) > 0
+            if not is_topic and tp.partition < _count_partitions(admin, tp.topic):
+                create = runnable(command_with_name("topic create", self._name, self._at))
+                raise InvalidInput(
+                    f"{self._name} is a partition of topic {tp.topic}, and not a topic",
+                    f"for a topic with that name, first run {create}",
+                    command_with_name("produce", tp.topic, f" -p {tp.partition}{self._at}"),
+                )
 
     def prepare_block(self, records: list[InputRecord], partition: int | None) -> list[InputRecord]:
         """Return the records as they are to be sent. `partition` is that of -p. Raises InvalidInput
@@ -114,7 +117,7 @@ class TargetTopic:
 
     def _read_configs(self, admin: Admin) -> Mapping[str, str | None]:
         """Return the configs that the topic has, or would get if it were created."""
-        if _has_topic(admin, self._name):
+        if _count_partitions(admin, self._name):
             return {config.name: config.value for config in admin.configs(self._name)}
         self._is_missing = True
         topic = NewTopic(self._name, 1, -1, {})
@@ -140,11 +143,12 @@ class TargetTopic:
         )
 
 
-def _has_topic(admin: Admin, name: str) -> bool:
+def _count_partitions(admin: Admin, name: str) -> int:
+    """Return the number of partitions of a topic, or 0 if it does not exist."""
     try:
-        admin.topics([name])
+        [topic] = admin.topics([name])
     except ApiError as error:
         if error.code is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             raise
-        return False
-    return True
+        return 0
+    return len(topic.partitions)

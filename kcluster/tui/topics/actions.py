@@ -9,7 +9,7 @@ import contextlib
 import json
 import re
 import shlex
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -353,8 +353,7 @@ def _write_record(
             delivery = producer.wait(producer.send(topic, value, key, headers, partition=partition))
             if delivery.error is not None:
                 raise delivery.error
-        confirmation = f"written to {delivery.tp} at offset {delivery.offset}"
-        return confirmation + _missing_schema_warning(host, topic, key, value)
+        return f"written to {delivery.tp} at offset {delivery.offset}"
 
     arguments = [topic]
     after = ""
@@ -370,53 +369,56 @@ def _write_record(
         after = " < FILE"
     else:
         arguments.insert(1, value)
-    doing = f"writing to {topic}"
-    action = admin_action(
-        view=host.view,
-        command="produce",
-        arguments=arguments,
-        progress_text=doing,
-        success_text="written",
-        carry_out=produce_record,
-        after=after,
-    )
-    if value is not None or key is None:
-        host.perform_action(action)
-        return
 
-    def confirm_or_write_tombstone(policy: str) -> None:
-        if "compact" in policy:
-            fact = f"compaction will delete all records with the key {key[:40]}"
-            do_if_confirmed(host, action, f"write a tombstone to {topic}?", [fact], "yes, write it")
+    def find_risks() -> tuple[list[str], bool]:
+        deletes_key = value is None and key is not None and _is_compacted(host, topic)
+        return list(_bypassed_subjects(host, topic, key, value)), deletes_key
+
+    def confirm_or_write(risks: tuple[list[str], bool]) -> None:
+        subjects, deletes_key = risks
+        action = admin_action(
+            view=host.view,
+            command="produce",
+            arguments=[*arguments, "--no-schema"] if subjects else arguments,
+            progress_text=f"writing to {topic}",
+            success_text="written",
+            carry_out=produce_record,
+            after=after,
+        )
+        facts = [f"it lacks the schema of {name}, so deserializers will fail" for name in subjects]
+        if deletes_key:
+            facts.append(f"compaction will delete all records with the key {key!s:.40}")
+        if facts:
+            question = f"write {'a tombstone' if deletes_key else 'this record'} to {topic}?"
+            do_if_confirmed(host, action, question, facts, "yes, write it")
         else:
             host.perform_action(action)
 
-    snapshot = host.view.snapshot
-    settings = snapshot.topic_settings.get(topic, {}) if snapshot is not None else {}
-    if "cleanup.policy" in settings:
-        confirm_or_write_tombstone(settings["cleanup.policy"])
-    else:
-        host.run_in_thread(lambda: _cleanup_policy(host, topic), confirm_or_write_tombstone)
+    host.run_in_thread(find_risks, confirm_or_write)
 
 
-def _missing_schema_warning(host: PageHost, topic: str, key: str | None, value: str | None) -> str:
-    """Return a warning if the topic has a schema for a key or value that was written without it.
-    Otherwise, return an empty string."""
+def _bypassed_subjects(
+    host: PageHost, topic: str, key: str | None, value: str | None
+) -> Iterator[str]:
+    """Yield the subjects of the topic whose schemas the plain key or value would lack."""
     registry = host.view.registry
     for part, text in ("value", value), ("key", key):
         if registry is not None and text is not None:
             with contextlib.suppress(UsageError):
                 registry.version(f"{topic}-{part}")
-                return f", but without the schema of {topic}-{part}, so deserializers will fail"
-    return ""
+                yield f"{topic}-{part}"
 
 
-def _cleanup_policy(host: PageHost, topic: str) -> str:
-    """Fetch the topic's effective `cleanup.policy`. Return "" if the brokers refuse to describe the
-    topic, because a user may be allowed to write to it but not to read its configs."""
+def _is_compacted(host: PageHost, topic: str) -> bool:
+    """Whether the topic's effective `cleanup.policy` has `compact`. False if the brokers refuse to
+    describe the topic, because a user may be allowed to write to it but not to read its configs."""
+    snapshot = host.view.snapshot
+    settings = snapshot.topic_settings.get(topic, {}) if snapshot is not None else {}
+    if "cleanup.policy" in settings:
+        return "compact" in settings["cleanup.policy"]
     try:
         with host.view.admin(WRITE_MS) as admin:
             configs = admin.configs(topic)
     except ApiError:
-        return ""
-    return next((config.value or "" for config in configs if config.name == "cleanup.policy"), "")
+        return False
+    return any("compact" in (item.value or "") for item in configs if item.name == "cleanup.policy")

@@ -11,12 +11,13 @@ import sys
 import pytest
 
 from kcluster.cli import main
-from kcluster.client import Admin, Producer
+from kcluster.client import Admin, Consumer, Producer
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.registry.client import SchemaEntry
 from kcluster.registry.formats.schema import SchemaType
 from tests.support.commands import kcluster, program
 from tests.support.live.clusters import LiveCluster
+from tests.support.live.command_line import ok
 from tests.support.registry import served
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
@@ -371,20 +372,33 @@ def test_a_member_without_a_partition_says_so(cluster: LiveCluster, topic: str) 
     assert [member.wait() for member in members] == [143, 143]
 
 
-def test_plain_values_for_a_topic_with_a_subject_get_one_note(
+def test_plain_values_for_a_topic_with_a_subject_are_refused(
     cluster: LiveCluster, topic: str, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    def notes(*words: str) -> int:
+    def produce(*words: str) -> int:
         at = ("-b", cluster.bootstrap, "--registry", registry.url)
-        assert main.run(["produce", topic, *words, *at]) == 0
-        return capfd.readouterr().err.count(f"--schema {topic}-value encodes them")
+        return main.run(["produce", topic, "-p", "0", *words, *at])
 
     with served.running() as registry:
-        assert notes("tea") == 0
+        assert produce("before") == 0
         registry.add(f"{topic}-value", "string")
-        assert notes("tea") == 1
-        assert notes("tea", "--schema", f"{topic}-value") == 0
-    assert notes("tea") == 0, "a registry that is down does not keep records from being written"
+        assert produce("refused") == 2
+        assert f"--schema {topic}-value encodes them; --no-schema" in capfd.readouterr().err
+        assert produce("raw", "--no-schema") == 0
+        assert produce("encoded", "--schema", f"{topic}-value") == 0
+    assert produce("after") == 0, "a registry that is down does not keep records from being written"
+    with Consumer(cluster.bootstrap, topics=topic) as consumer:
+        values = [record.value for record in consumer.read_to_end()]
+    assert values == [b"before", b"raw", b"\0\0\0\0\1\x0eencoded", b"after"]
+
+
+def test_the_name_of_a_partition_does_not_become_a_topic(cluster: LiveCluster, topic: str) -> None:
+    refused = kcluster("produce", f"{topic}-0", "tea", "-c", "live")
+    assert refused.returncode == 2 and f"produce {topic} -p 0" in refused.stderr
+    assert f"{topic}-0" not in ok("topic", "ls", "-c", "live")
+    ok("topic", "create", f"{topic}-0", "-c", "live")
+    ok("produce", f"{topic}-0", "tea", "-c", "live")
+    ok("produce", f"{topic}-2027", "tea", "-c", "live")
 
 
 def test_the_spellings_of_other_tools_have_their_effect(cluster: LiveCluster) -> None:

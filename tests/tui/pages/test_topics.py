@@ -8,7 +8,6 @@ from unittest import mock
 
 import pytest
 
-from kcluster.tui.topics.actions import _missing_schema_warning
 from kcluster.wire.records.batches import Record
 from tests.support.registry import served
 from tests.support.tui.examples import NOON_MS
@@ -168,16 +167,18 @@ def test_a_topic_shows_its_subjects_and_their_latest_schemas(screen: Screen) -> 
     screen.see(LARGE, *choose, "i", ["cannot reach the schema registry"])
 
 
-def test_writing_a_plain_record_to_a_topic_with_a_schema_gives_a_warning(screen: Screen) -> None:
-    def warning(topic: str, key: str | None, value: str | None) -> str:
-        return _missing_schema_warning(mock.Mock(view=screen.view), topic, key, value)
-
-    assert warning("made", None, "{}") == ""
+@pytest.mark.parametrize(
+    ("answer", "commands"), [("y", ["kcluster produce made tea --no-schema"]), ("n", [])]
+)
+def test_a_plain_record_for_a_topic_with_a_schema_needs_a_confirmation(
+    screen: Screen, answer: str, commands: list[str]
+) -> None:
+    write = ["T", *"/made", "enter", "w", "down", *"tea", "ctrl+s"]
     with served.running() as registry:
         registry.add("made-value", "string")
         screen.view.registry = registry.client
-        assert "without the schema of made-value" in warning("made", None, "{}")
-        assert warning("made", "k", None) == warning("other", "k", "{}") == ""
+        screen.see(LARGE, *write, ["lacks the schema of made-value"], answer)
+    assert screen.commands == commands
 
 
 def test_a_slow_registry_does_not_delay_the_defaults_of_retention(screen: Screen) -> None:
