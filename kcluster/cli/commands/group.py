@@ -472,7 +472,8 @@ def reset(
     """Change the committed offsets of a group.
 
     The group must not have members. A share group gets new start offsets, and forgets which later
-    records it has accepted. With --topic, a group that does not exist is created.
+    records it has accepted. With --topic, a group that does not exist is created. An offset that
+    is beyond the end of some partitions means their end; beyond the end of all, it is refused.
 
     \b
     kcluster group reset billing --to start --dry-run
@@ -499,12 +500,14 @@ def reset(
                 committed[TopicPartition(offset.topic, offset.partition)] = offset.committed
         partitions = _parse_topic_options(admin, topic, at) if topic else sorted(committed)
         plan = compute_reset_offsets(admin, partitions, committed, target)
+        if plan and to is not None and to.isdecimal() and int(to) > max(plan.values()):
+            raise InvalidInput(
+                f"offset {to} is beyond the end of each partition",
+                "the group would skip all records; a time begins with @",
+                "--to latest, or a time such as --to @2026-01-31T12:00",
+            )
         if plan and not dry_run:
             admin.commit(name, plan, share=share)
-    if to is not None and to.isdecimal() and any(offset < int(to) for offset in plan.values()):
-        output.warning(
-            f"offset {to} is beyond the end, which is used instead; a time begins with @"
-        )
     rows = [
         {**tp._asdict(), "before": committed.get(tp), "after": plan.get(tp)} for tp in partitions
     ]

@@ -179,7 +179,9 @@ def test_groups_are_listed_described_reset_and_deleted(cluster: LiveCluster, sta
     ok("group", "reset", group, "--to", "@-1h", "-c", "live")
     assert offsets() == [0, 0, 0]
     beyond = kcluster("group", "reset", group, "--to", "1000000", "-c", "live")
-    assert (beyond.returncode, "is beyond the end" in beyond.stderr) == (0, True)
+    assert (beyond.returncode, "is beyond the end" in beyond.stderr) == (2, True)
+    assert offsets() == [0, 0, 0]
+    ok("group", "reset", group, "--to", str(max(ends)), "-c", "live")
     assert offsets() == ends
     again = ("consume", topic, "-g", group, "-e", "-c", "live")
     ok("group", "reset", group, "--shift", "-1", "-c", "live")
