@@ -14,7 +14,6 @@ from kcluster.config.settings import Settings
 from kcluster.core.controller.apis import create_acls
 from kcluster.errors import UsageError
 from kcluster.wire.acl import Acl, AclFilter, Operation, Pattern, Permission, Resource
-from tests.core.metadata import test_acls
 
 ALICE = "User:alice"
 
@@ -50,21 +49,26 @@ def test_a_consumer_gets_what_kafka_acls_gives_it() -> None:
 
 def test_without_an_operation_all_are_meant() -> None:
     acl_options = AclOptions(
-        topics=["a"], pattern=Pattern.PREFIXED, denied=["bob"], denied_hosts=["::1"]
+        topics=["a"], pattern=Pattern.PREFIXED, denied=["bob"], denied_hosts=["10.0.0.1"]
     )
     expected = Acl(
         resource=Resource.TOPIC,
         pattern=Pattern.PREFIXED,
         name="a",
         principal="User:bob",
-        host="::1",
+        host="10.0.0.1",
         operation=Operation.ALL,
         permission=Permission.DENY,
     )
     assert acl_rules.acls_to_add(acl_options) == [expected]
     assert acl_rules.acl_filters(acl_options) == [
         AclFilter(
-            Resource.TOPIC, Pattern.PREFIXED, "a", "User:bob", "::1", permission=Permission.DENY
+            Resource.TOPIC,
+            Pattern.PREFIXED,
+            "a",
+            "User:bob",
+            "10.0.0.1",
+            permission=Permission.DENY,
         )
     ]
 
@@ -140,9 +144,20 @@ def test_a_cluster_with_the_most_acls_suggests_to_remove_some(
     assert refused.value.hint.startswith(f"kcluster {command}")
 
 
-@pytest.mark.parametrize(("host", "matches"), [row[1:3] for row in test_acls.HOSTS])
-def test_hosts_that_kafka_never_matches_get_a_warning(host: str, matches: bool) -> None:
-    assert bool(acl_rules.host_warnings([test_acls.acl(host=host)])) != matches
+@pytest.mark.parametrize(
+    ("typed", "stored"),
+    [
+        ("::1", "0:0:0:0:0:0:0:1"),
+        ("2001:DB8::0A", "2001:db8:0:0:0:0:0:a"),
+        ("::ffff:10.0.0.1", "10.0.0.1"),
+        ("2001:db8::/32", "2001:db8::/32"),
+        ("*", "*"),
+    ],
+)
+def test_a_host_is_stored_as_kafka_matches_it_and_found_as_typed(typed: str, stored: str) -> None:
+    options = AclOptions(topics=["a"], denied=["bob"], denied_hosts=[typed])
+    assert [rule.host for rule in acl_rules.acls_to_add(options)] == [stored]
+    assert {found.host for found in acl_rules.acl_filters(options)} == {typed, stored}
 
 
 @pytest.mark.parametrize(

@@ -160,9 +160,8 @@ def add(
 ) -> None:
     """Add ACLs that allow or deny operations to users.
 
-    Kafka matches an IPv6 host only in Java's notation, such as 0:0:0:0:0:0:0:1. In kcluster, an
-    allow also matches as ::1, and a deny in every notation. The command warns of a host that Kafka
-    would not match.
+    An IPv6 host is stored in Java's notation, such as 0:0:0:0:0:0:0:1 for ::1, because Kafka
+    matches no other.
 
     \b
     kcluster acl add --allow-principal User:alice --producer --topic orders
@@ -181,7 +180,7 @@ def add(
         rules += acl_rules.consumer_acls(acl_options) if consumer else []
     with open_admin(cluster, bootstrap) as admin:
         # The new ACLs may take this user's permission to read the broker's settings.
-        warnings = _subnet_warnings(admin, rules) + acl_rules.host_warnings(rules)
+        warnings = _subnet_warnings(admin, rules)
         _create_acls(admin, list(dict.fromkeys(rules)), cluster_hint_options(cluster, bootstrap))
     for warning in warnings:
         output.note(f"warning: {warning}")

@@ -147,7 +147,7 @@ def _combine_into_acls(
         raise _input_error("the ACL has no principal", why)
     _check_topics_and_hosts(options)
     return [
-        Acl(*resource, who, host, operation, permission)
+        Acl(*resource, who, format_ip_like_java(host), operation, permission)
         for resource, (who, host, permission), operation in product(resources, parties, operations)
     ]
 
@@ -195,24 +195,16 @@ def normalize_address(text: str, option: str) -> str:
         raise _input_error(what, why, f"{option} 127.0.0.1").about(text) from None
 
 
-def host_warnings(rules: Iterable[Acl]) -> list[str]:
-    """Return a warning for each host in these ACLs that Kafka would never match."""
-    return [
-        f"in Apache Kafka, an ACL for the host {host} never applies:"
-        f" write {format_ip_like_java(host)}"
-        for host in dict.fromkeys(rule.host for rule in rules)
-        if not parse_subnet(host) and format_ip_like_java(host) != host.partition("%")[0]
-    ]
-
-
 def acl_filters(options: AclOptions) -> list[AclFilter]:
-    """Return filters for the ACLs that the options describe. A missing option matches any value."""
+    """Return filters for the ACLs that the options describe. A missing option matches any value,
+    and a host also matches in the notation that `acl add` gives it."""
     resources: list[tuple[Resource, Pattern, str | None]] = list(options.resources)
     parties: list[tuple[str | None, str | None, Permission]] = list(options.access_entries(None))
     return [
-        AclFilter(*resource, who, host, operation, permission)
+        AclFilter(*resource, who, notation, operation, permission)
         for resource in resources or [(Resource.ANY, Pattern.ANY, None)]
         for who, host, permission in parties or [(None, None, Permission.ANY)]
+        for notation in dict.fromkeys([host, host and format_ip_like_java(host)])
         for operation in options.parsed_operations or [Operation.ANY]
     ]
 
