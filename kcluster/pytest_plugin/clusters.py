@@ -216,13 +216,15 @@ class ClusterPool:
             yield start_cluster
 
     def _start(self, arguments: Arguments) -> Cluster:
+        if self._run is not None and self._run.scenario:
+            refusal = UsageError(
+                "the scenario would not break it, so the test would pass without faults",
+                hint="the fixture kcluster_session; or run pytest alone, and call Cluster.chaos",
+            )
+            what = f"a test cannot have a cluster of its own during scenario {self._run.scenario}"
+            _fail_test(what, refusal)
         if "port" in arguments:
             self._close_idle()  # an idle cluster may use this port
-        if self._run is not None and self._run.scenario:
-            log_note(
-                f"scenario {self._run.scenario} does not break the clusters that tests start for"
-                " themselves; call Cluster.chaos in such a test"
-            )
         try:
             return Cluster(**arguments)
         except UsageError as error:

@@ -171,7 +171,7 @@ def test_tests_below_kcluster_run_use_its_cluster(pytester: pytest.Pytester, run
 
 
 @pytest.mark.extended
-def test_below_chaos_run_the_shared_fixture_is_refused_and_the_session_keeps_the_scenario(
+def test_below_chaos_run_only_the_fixture_of_the_session_is_accepted(
     run: Run, pytester: pytest.Pytester
 ) -> None:
     pytester.makepyfile("""
@@ -187,8 +187,9 @@ def test_below_chaos_run_the_shared_fixture_is_refused_and_the_session_keeps_the
         [
             "*cannot be reset during scenario kill-leader",
             "try: *call Cluster.chaos",
-            "scenario kill-leader does not break the clusters that tests start for themselves*",
-            "*= 2 passed, 1 error in *",
+            "*cannot have a cluster of its own during scenario kill-leader: *",
+            "try: the fixture kcluster_session*",
+            "*= 1 passed, 2 errors in *",
         ]
     )
 

@@ -71,8 +71,9 @@ def run(
     cover producers that use TCP and begin to write during the run, and the keys of about the first
     50,000 records of each topic. JSON has them as program_warnings.
 
-    Nothing may reset the cluster during the run, so tests cannot use the fixture `kcluster` of
-    pytest. Such a test calls Cluster.chaos instead.
+    Nothing may reset the cluster during the run, or replace it with another one. So the program
+    cannot use kcluster run, and the only fixture for pytest is `kcluster_session`. Other tests
+    call Cluster.chaos instead.
 
     A new cluster gets the brokers, topics, records and schemas of kcluster.toml, but not its
     users, ACLs and quotas.

@@ -23,7 +23,7 @@ from kcluster.cli.framework import start_options as start
 from kcluster.cli.framework.options import parse_duration_ms
 from kcluster.cli.framework.parameters import argument, option
 from kcluster.cli.framework.signal_handlers import handle_signals
-from kcluster.errors import UsageError
+from kcluster.errors import InvalidInput, UsageError
 
 app = typer.Typer()
 
@@ -80,7 +80,11 @@ def run(
     parse_address_variables(env or ())
     outer_run = read_inherited_run()
     if outer_run is not None and outer_run.scenario:
-        output.warning(f"scenario {outer_run.scenario} does not break the cluster of kcluster run")
+        raise InvalidInput(
+            f"the program cannot get a new cluster during scenario {outer_run.scenario}",
+            "the scenario would not break that cluster, so the program would pass untested",
+            "the program without the command `run`, so that it uses the cluster of the scenario",
+        )
     spec = ClusterSpec(
         name=name or f"run-{os.getpid()}",
         reader="run",

@@ -59,6 +59,14 @@ def test_a_program_runs_while_a_scenario_breaks_its_cluster(
     assert report["program_warnings"] == [] and "kcluster test-app" in report["scope"]
 
 
+@pytest.mark.extended
+def test_a_program_cannot_escape_the_scenario_with_kcluster_run(live_home: object) -> None:
+    inner = [*commands.program(), "run", "--", "true"]
+    result = kcluster("chaos", "run", "kill-leader", "--min-faults", "0", "--", *inner)
+    assert result.returncode == 2, result.stderr
+    assert "cannot get a new cluster during scenario kill-leader" in result.stderr
+
+
 @pytest.mark.long
 def test_a_program_that_ends_before_the_first_fault_does_not_pass(live_home: object) -> None:
     result = kcluster("chaos", "run", "kill-leader", "--min-faults", "1", "--", "true")
