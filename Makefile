@@ -30,8 +30,8 @@ COMPAT_TARGETS = test-java test-kafkas test-node test-browser test-clients \
 SETUPS = setup-test setup-fuzz setup-browser setup-docs
 PARTS = part-core part-tools part-front-ends part-live part-macos
 
-.PHONY: up help setup check fix test test-all test-extended test-long test-catalogue \
-	test-advice test-portable test-previous platform-packages postgres-package \
+.PHONY: up help setup check fix test test-quick test-extended test-all test-long \
+	test-catalogue test-advice test-portable test-previous platform-packages postgres-package \
 	bench bench-kafka soak sim fuzz mutate mutants screenshots docs rewrite lock \
 	$(COMPAT_TARGETS) $(SETUPS) $(PARTS)
 
@@ -61,11 +61,14 @@ test: $(TEST_READY)  ## run a selection of the quick tests, in less than two min
 
 # The parts run at once, because live tests wait more than they work. Only the imitation of macOS
 # runs alone: it reserves ports in another way, and could take one from a cluster that starts.
-test-all: $(TEST_READY)  ## run all quick tests
+test-quick: $(TEST_READY)  ## run all quick tests
 	@SUITE=quick $(PY) -m tests.programs.run part-macos part-core,part-tools,part-front-ends,part-live
 
-test-extended: $(TEST_READY) postgres-package  ## run the slower tests, which CI runs after `make test-all`
+test-extended: $(TEST_READY) postgres-package  ## run the slower tests, which CI runs after `make test-quick`
 	@SUITE=extended $(PY) -m tests.programs.run part-core,part-tools,part-front-ends part-live
+
+test-all:  ## run what CI runs: check, test, test-quick and test-extended
+	@.ci/run
 
 # Never writes. Types are also checked as on macOS, where some functions are missing.
 check: $(TEST_READY)  ## check formatting, lint, types and the layers of imports

@@ -68,7 +68,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     if not is_quick_by_default(config):
         return
     if config.args == config.getini("testpaths"):
-        terminalreporter.write_line("Left out: most quick tests. To run them: make test-all")
+        terminalreporter.write_line("Left out: most quick tests. To run them: make test-quick")
     terminalreporter.write_line(
         f"Left out: the suites {', '.join(SUITES[1:])}. To run one: pytest --suite=NAME"
     )

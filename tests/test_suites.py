@@ -55,14 +55,14 @@ def passed_tests(output: str) -> set[str]:
 def test_the_default_is_the_selection_and_a_line_says_so(tmp_path: Path, arguments: str) -> None:
     output = run_pytest(tmp_path, arguments).stdout
     assert passed_tests(output) == {"quick"}
-    assert output.count("To run them: make test-all") == 1
+    assert output.count("To run them: make test-quick") == 1
 
 
 @pytest.mark.parametrize("arguments", ["tests/", ".", "-n 1 tests", "-k quick"])
 def test_the_whole_directory_gives_the_quick_suite(tmp_path: Path, arguments: str) -> None:
     output = run_pytest(tmp_path, arguments).stdout
     assert passed_tests(output) == {"quick", "unlisted_quick"}
-    assert "make test-all" not in output
+    assert "make test-quick" not in output
     assert output.count("To run one: pytest --suite=NAME") == 1
 
 

@@ -36,7 +36,7 @@ jobs:
       - uses: actions/setup-python@v7
         with:
           python-version: "3.11"
-      - run: ulimit -Sn 1024 && make test-all test-extended SHUFFLE=$GITHUB_RUN_NUMBER PYTHON=python
+      - run: ulimit -Sn 1024 && make test-quick test-extended SHUFFLE=$GITHUB_RUN_NUMBER PYTHON=python
 
   seeds:
     runs-on: ubuntu-latest

@@ -41,5 +41,5 @@ jobs:
       - run: ulimit -Sn 1024 && make test PYTHON=python
       - if: runner.os == 'macOS'
         run: brew install postgresql@17 && echo "$(brew --prefix postgresql@17)/bin" >> "$GITHUB_PATH"
-      # The parts of `make test-all` that work on macOS too, and then the extended suite.
+      # The parts of `make test-quick` that work on macOS too, and then the extended suite.
       - run: ulimit -Sn 1024 && make part-core part-tools part-front-ends part-live test-extended PYTHON=python
