@@ -281,6 +281,7 @@ def run_trial(
     is_killed_after_commit: bool = False,
     further_events: Iterable[tuple[type, dict]] = (),
     may_probe: bool = False,
+    on_missing: Callable[[History], None] = lambda history: None,
 ) -> None:
     """Fill in the history of a trial. The first lifetime begins when the fault has ended."""
     scenario_id = history.trial.scenario_id
@@ -311,7 +312,7 @@ def run_trial(
     if phases.after:
         run.record(events.InputGiven, lines=phases.after)
     run.pace = replace(run.pace, may_be_probed=may_probe and can_be_probed(history, run.pace))
-    finish_run(run, profile, references)
+    finish_run(run, profile, references, on_missing)
 
 
 def fail_point(

@@ -153,7 +153,7 @@ class Scripted:
         self.started.append(question)
         return histories.answer_history(question, profile, results_of)
 
-    def run_scenario(self, setup, profile, history, phases, *, is_second_try, may_probe) -> None:
+    def run_scenario(self, setup, profile, history, phases, *, is_second_try, **options) -> None:
         trial = history.trial
         self.started.append(trial.scenario.name)
         self.phases.append((trial.scenario.name, trial.is_single, phases))
@@ -165,7 +165,7 @@ class Scripted:
         references = setup.histories.references
         under = [] if trial.scenario.aborts_input else phases.under
         expected = find_reference(references, phases.before + under + phases.after).results
-        arguments = {"lifetimes": [finishes(expected)], "may_probe": may_probe, **script}
+        arguments = {"lifetimes": [finishes(expected)], **options, **script}
         history.refused_requests = arguments.pop("refused_requests", set())
         histories.run_trial(history, profile, references, phases, **arguments)
 

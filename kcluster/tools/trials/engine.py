@@ -3,14 +3,14 @@ judge the histories of these runs.
 
     two references --> the profile --> all trials --> a third reference, if a trial has new values
 
-However the runs end, `judge` makes the report from those that are over.
+A confirmed loss ends the other runs. However they end, `judge` makes the report from those that
+are over.
 """
 
 from __future__ import annotations
 
 import contextlib
 import logging
-import math
 import os
 import threading
 import time
@@ -62,9 +62,6 @@ DEPENDENCY_DESCRIPTORS: Final = 40
 of that run, and for each of its relays with about ten connections."""
 STARTS_PER_TIMEOUT: Final = 4
 """All programs that run at once have to be able to start this many times within the timeout."""
-STOP_AFTER_LOSS_S: Final = 210
-"""From this time on, a lost record ends the other runs, because they cannot change the verdict. If
-they go one at a time, it ends them at once."""
 
 CONFIG: Final = {
     "num.partitions": 2,  # One partition would hide the bugs that need two.
@@ -123,7 +120,7 @@ def run_test_plan(
     histories = setup.histories
     reported: set[str] = set()
     try:
-        interrupt = _fill_histories(setup, scenario_ids, begun_s)
+        interrupt = _fill_histories(setup, scenario_ids)
         report = verdict.judge(histories)
         reported = {trial.cluster for trial in report.trials if interrupt is None}
     finally:
@@ -145,15 +142,13 @@ def run_test_plan(
     return report
 
 
-def _fill_histories(
-    setup: SharedSetup, scenario_ids: Sequence[str], begun_s: float
-) -> KeyboardInterrupt | None:
+def _fill_histories(setup: SharedSetup, scenario_ids: Sequence[str]) -> KeyboardInterrupt | None:
     """Make all runs, and record how they have ended. Returns the exception of a Ctrl-C."""
     histories = setup.histories
     interrupt = None
     try:
         with dependencies.open_databases(setup.dependencies, setup.warn):
-            _run_all(setup, scenario_ids, begun_s)
+            _run_all(setup, scenario_ids)
     except (Unhealthy, TimedOut) as error:
         histories.problem = verdict.describe_problem(error, histories)
     except KeyboardInterrupt as error:
@@ -180,7 +175,7 @@ def _fill_histories(
     return interrupt
 
 
-def _run_all(setup: SharedSetup, scenario_ids: Sequence[str], begun_s: float) -> None:
+def _run_all(setup: SharedSetup, scenario_ids: Sequence[str]) -> None:
     """Make the references and the runs of all trials, and add them to the histories."""
     histories = setup.histories
     setup.progress.say("running the program twice without faults")
@@ -194,8 +189,7 @@ def _run_all(setup: SharedSetup, scenario_ids: Sequence[str], begun_s: float) ->
         tell(open_files.describe_fewer_jobs(possible_jobs, wanted_jobs))
     possible_jobs = _runs_within_connections(setup, possible_jobs, is_told=not why_alone)
     jobs = 1 if why_alone else possible_jobs
-    stop_s = begun_s + STOP_AFTER_LOSS_S if jobs > 1 else begun_s
-    runner = TrialRunner(setup, profile, scenario_ids, math.inf if setup.plan.trials else stop_s)
+    runner = TrialRunner(setup, profile, scenario_ids)
     duration = describe_estimate(runner.estimate_s(jobs))
     setup.progress.say(f"running the trials, {jobs} at a time, which takes {duration}")
     shorter = describe_estimate(runner.estimate_s(possible_jobs))

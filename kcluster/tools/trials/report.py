@@ -173,3 +173,6 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """What the trials cannot find with the kinds of output that this program has."""
     dependency_errors: list[str] = []
     """The most frequent errors that the dependencies have returned in a run without faults."""
+    unfinished_trials: list[str] = []
+    """The titles of the trials that have not failed, and whose runs were ended or left out because
+    another trial had lost a record."""

@@ -130,7 +130,7 @@ def test_all_that_the_readme_shows_works(machine: Machine, reader: Reader) -> No
         reader.kill_a_leader_with_commands()
         reader.run_the_test()
         verdict = reader.run_test_app().splitlines()[-1]
-        assert re.fullmatch("at-least-once failed in hold-one.*: lost", verdict)
+        assert re.fullmatch("at-least-once failed in .*: lost", verdict)
     finally:
         reader.stop_clusters()
 

@@ -5,6 +5,7 @@ CI runs a few of them, and `make test-catalogue` runs all.
 
 from __future__ import annotations
 
+import dataclasses
 import os
 import shlex
 import subprocess
@@ -127,6 +128,8 @@ def test_the_trials_that_concern_a_service_give_its_exit_code(entry: Entry, requ
     ids=str,
 )
 def test_all_trials_give_a_service_the_same_exit_code(entry: Entry, request) -> None:
+    if entry.finding == "lost":  # The first loss ends the other runs, and any trial may have it.
+        entry = dataclasses.replace(entry, title="", says="")
     check(entry, [], request)
 
 

@@ -81,6 +81,18 @@ def test_the_example_loses_records_and_its_fix_does_not(
     assert cures == (["with librdkafka: set enable.auto.commit=false"] if code else [])
 
 
+@pytest.mark.extended
+def test_a_confirmed_loss_ends_the_other_runs_and_their_programs(tmp_path: Path) -> None:
+    """With two jobs, the trials that follow `hold-one` would take many minutes."""
+    pids = tmp_path / "pids"
+    program = ["sh", "-c", 'echo $$ >> "$0"; exec "$@"', str(pids), *small_program("fork", "early")]
+    report = verdict(11, "-i orders=orders --jobs 2", *program)
+    assert {finding["output"] for finding in losses(report)} == {"sample"}
+    assert report["unfinished_trials"]
+    assert not report["problem"]
+    assert not any(psutil.pid_exists(int(pid)) for pid in pids.read_text().split())
+
+
 @pytest.mark.long
 @pytest.mark.parametrize(("program", "code"), [("storing.py", 11), ("storing_fixed.py", 0)])
 def test_the_example_with_a_database_loses_records_and_its_fix_does_not(
@@ -96,7 +108,8 @@ def test_the_example_with_a_database_loses_records_and_its_fix_does_not(
     options = command.partition("kcluster test-app --")[2].partition(" -- ")[0]
     report = verdict(code, f"--{options}", sys.executable, program)
     causes = {finding["cause"] for finding in losses(report)}
-    assert causes - {IGNORED_SQL_ERROR.text} == ({IGNORED_FAILURE.text} if code else set())
+    assert causes <= {IGNORED_SQL_ERROR.text, IGNORED_FAILURE.text}
+    assert bool(causes) is bool(code)
     if not code:
         assert report["dependencies"][0]["failed_in"] == ["hold-one", "refuse", "lost-answer"]
 

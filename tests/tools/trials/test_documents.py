@@ -75,7 +75,7 @@ def test_a_red_text_has_timelines_and_trials_and_ends_with_the_loss_and_its_fix(
     assert lines[-1] == "at-least-once failed in hold-one: lost"
 
 
-def test_trials_that_have_not_run_take_one_line(app: Scripted, monkeypatch) -> None:
+def test_trials_that_have_not_run_are_named_in_one_line(app: Scripted, monkeypatch) -> None:
     def run_scenario(setup, *arguments, **more):
         if setup.stops.is_set():
             raise RunsCancelled
@@ -86,13 +86,22 @@ def test_trials_that_have_not_run_take_one_line(app: Scripted, monkeypatch) -> N
     app.leaves("refuse", results(range(2, COUNT)))
     lines = lines_of(app, "--jobs", "1")
     assert app.started == ["reference", "reference", "hold-one", "refuse"]
+    unfinished = (
+        "no-commit, garbage, aborted, leader, overtake, lost-answer, first-commit,"
+        " deploy (SIGTERM), deploy (SIGKILL) and outage"
+    )
     assert [line for line in lines if line.startswith("-")] == [
-        "- 10 trials not finished, because a record was lost; trials that do not apply: zombie and"
-        " evict (-o wide has each trial)"
+        f"- not finished, because a record was lost: {unfinished}",
+        "- trials that do not apply: zombie and evict (-o wide has each trial)",
     ]
     app.leaves("refuse", results(range(2, COUNT)))
     wide = "\n".join(lines_of(app, "--jobs", "1", "-o", "wide"))
     assert (wide.count("not finished: "), "not triggered" in wide) == (10, False)
+    for form in ("wide", "junit", "html"):
+        app.leaves("refuse", results(range(2, COUNT)))
+        text = "\n".join(lines_of(app, "--jobs", "1", "-o", form))
+        assert f"not finished, because a record was lost: {unfinished}" in text
+        assert "could not be tried" not in text
 
 
 def test_after_ctrl_c_the_text_has_the_results_that_were_still_missing(app, monkeypatch) -> None:

@@ -220,7 +220,7 @@ def test_a_loss_counts_although_another_trial_was_not_provoked(app: Scripted) ->
 @pytest.mark.parametrize(
     ("options", "is_stopped"), [((), True), (("--trial=hold-one", "--trial=evict"), False)]
 )
-def test_a_loss_ends_a_long_test_unless_the_trials_are_named(
+def test_a_loss_ends_the_other_runs_unless_the_trials_are_named(
     app: Scripted, monkeypatch: pytest.MonkeyPatch, options, is_stopped
 ) -> None:
     def run_scenario(setup, profile, history, *arguments, **more):
@@ -229,11 +229,12 @@ def test_a_loss_ends_a_long_test_unless_the_trials_are_named(
             raise RunsCancelled
         app.run_scenario(setup, profile, history, *arguments, **more)
 
-    monkeypatch.setattr(engine, "STOP_AFTER_LOSS_S", 0)
     monkeypatch.setattr(trial_runner, "run_scenario", run_scenario)
     finds(app, FindingKind.LOST)
     code, report = app.report(*options)
     assert (code, "a record was lost" in of_trial(report, "evict")["reason"]) == (11, is_stopped)
+    assert ("evict" in report["unfinished_trials"]) is is_stopped
+    assert "hold-one" not in report["unfinished_trials"]
 
 
 @pytest.mark.parametrize(("third_minute", "code"), [(1, 11), (3, 0)])

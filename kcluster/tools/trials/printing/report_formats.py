@@ -165,6 +165,12 @@ def describe_source_changes(report: Report, prefix: str = "warning, NOT covered:
     return [f"{prefix}{text} ({names})"] if names else []
 
 
+def describe_unfinished(report: Report) -> list[str]:
+    """Return the line that names the trials that a loss has ended, if there are any."""
+    titles = report.unfinished_trials
+    return [f"not finished, because a record was lost: {join_with_and(titles)}"] if titles else []
+
+
 def _output_topics(report: Report) -> list[OutputReport]:
     sinks = {dependency.name for dependency in report.dependencies}
     return [
@@ -205,8 +211,10 @@ def list_gaps(report: Report) -> list[str]:
         names_text = join_truncated(varying, FIELDS_NAMED)
         gaps.append(f"fields that vary or are ignored were not compared: {names_text}")
     undecided = ("not-provoked", "inconclusive")
-    if titles := [trial.title for trial in report.trials if trial.outcome in undecided]:
+    ended = [trial for trial in report.trials if trial.reason != STOPPED.text]
+    if titles := [trial.title for trial in ended if trial.outcome in undecided]:
         gaps.append(f"{join_with_and(titles)} could not be tried")
+    gaps += describe_unfinished(report)
     unseen = Requirement.VISIBLE_WRITES.value
     gaps += [f"{trial.title}: {unseen}" for trial in report.trials if trial.reason == unseen]
     if seconds := max(trial.outlasted_s for trial in report.trials):

@@ -8,10 +8,10 @@ no verdict, or else what was withstood and what was not covered.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Final
 
-from kcluster.basics.wording import join_with_and, pluralize
+from kcluster.basics.wording import join_with_and
 from kcluster.tools.trials.printing import report_formats as formats
 from kcluster.tools.trials.program_checks.history import STOPPED
 from kcluster.tools.trials.report import Report, TrialFinding, TrialReport
@@ -30,7 +30,7 @@ def report_lines(report: Report, *, is_wide: bool = False) -> Iterator[str]:
     sections = [
         list(formats.describe_program(report)),
         *(_timeline_of(trial, finding) for trial, finding in findings),
-        list(_trial_table(report.trials, is_wide=is_wide)),
+        list(_trial_table(report, is_wide=is_wide)),
     ]
     if report.trials and (is_wide or report.verdict == "ok"):
         sections.append(list(_coverage(report, is_wide=is_wide)))
@@ -79,8 +79,9 @@ def _advice_for(trial: TrialReport, finding: TrialFinding) -> list[str]:
     return [heading, *formats.labelled_lines(details)]
 
 
-def _trial_table(trials: Sequence[TrialReport], *, is_wide: bool) -> Iterator[str]:
-    """Yield a row for each trial that has an outcome of its own, and one line for the others."""
+def _trial_table(report: Report, *, is_wide: bool) -> Iterator[str]:
+    """Yield a row for each trial that has an outcome of its own, and lines for the others."""
+    trials = report.trials
     stopped = [trial for trial in trials if trial.reason == STOPPED.text and not trial.findings]
     needless = [trial for trial in trials if trial.outcome == "not-applicable"]
     rows = [trial for trial in trials if is_wide or trial not in (*stopped, *needless)]
@@ -90,15 +91,13 @@ def _trial_table(trials: Sequence[TrialReport], *, is_wide: bool) -> Iterator[st
         mark = formats.MARKS[formats.junit_status(trial)]
         outcome = formats.describe_outcome(trial)
         yield f"{mark} {trial.title:<{title_width}}  {trial.about:<{width}}  {outcome}"
-    parts = []
-    if stopped:
-        parts.append(f"{pluralize(len(stopped), 'trial')} not finished, because a record was lost")
+    if is_wide:
+        return
+    yield from (f"- {line}" for line in formats.describe_unfinished(report))
     # A trial that applies need not say to which other targets it does not.
     applicable = {trial.name for trial in trials if trial not in needless}
     if names := dict.fromkeys(trial.name for trial in needless if trial.name not in applicable):
-        parts.append(f"trials that do not apply: {join_with_and(names)}")
-    if parts and not is_wide:
-        yield f"- {'; '.join(parts)} (-o wide has each trial)"
+        yield f"- trials that do not apply: {join_with_and(names)} (-o wide has each trial)"
 
 
 def _coverage(report: Report, *, is_wide: bool) -> Iterator[str]:

@@ -80,6 +80,8 @@ def judge(histories: Histories) -> Report:
     trials = _combine_by_trial(runs, circumstances)
     passed = [run.outcome.trial for run in trials if run.outcome.obstacle is None]
     names = {run.report.name for run in trials}
+    stopped = {run.report.title for run in runs if run.outcome.obstacle is Obstacle.STOPPED}
+    stopped -= {run.report.title for run in runs if run.outcome.has_failed}
     verdict = decide([run.outcome for run in runs], circumstances)
     if verdict == "ok" and histories.written_source_tables:
         verdict = "incomplete"
@@ -95,6 +97,7 @@ def judge(histories: Histories) -> Report:
         point_gaps=histories.point_gaps,
         changed_source_tables=histories.changed_source_tables,
         omitted_trials=[name for name in NAMES if trials and name not in names],
+        unfinished_trials=[run.report.title for run in trials if run.report.title in stopped],
     )
 
 

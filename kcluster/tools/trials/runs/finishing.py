@@ -35,11 +35,17 @@ READ_SHARE: Final = 0.2
 """Large results are read less often, so that this takes at most this share of the time."""
 
 
-def finish_run(run: ProgramRun, profile: Profile, references: list[History]) -> None:
-    """Wait for the program, restart it when the rule says so, and complete the history."""
+def finish_run(
+    run: ProgramRun,
+    profile: Profile,
+    references: list[History],
+    on_missing: Callable[[History], None],
+) -> None:
+    """Wait for the program, restart it when the rule says so, and complete the history.
+    `on_missing` gets the history when a wait begins for results that nothing excuses."""
     reader = _ResultReader(run, profile, references)
     try:
-        _wait_for_end(run, reader)
+        _wait_for_end(run, reader, on_missing)
     except RunsCancelled:
         if reader.shortfall.missing_count and reader.was_all_committed:
             results = pluralize(reader.shortfall.missing_count, "result")
@@ -62,7 +68,9 @@ def await_results(run: ProgramRun, profile: Profile) -> bool:
     return not reader.shortfall.missing_count
 
 
-def _wait_for_end(run: ProgramRun, reader: _ResultReader) -> None:
+def _wait_for_end(
+    run: ProgramRun, reader: _ResultReader, on_missing: Callable[[History], None]
+) -> None:
     was_late = False
     was_overdue = False
     status = Status.PENDING
@@ -78,6 +86,8 @@ def _wait_for_end(run: ProgramRun, reader: _ResultReader) -> None:
         if status in (Status.DONE, Status.STUCK, Status.CRASH_LOOP):
             break
         is_quiet = run.progress.quiet_s(run.recorder.now_s) > 2 * READ_S
+        is_missing = reader.shortfall.completeness is Completeness.MISSING
+        results = pluralize(reader.shortfall.missing_count, "result")
         if status is Status.DOWN:
             run.restart()
         elif status is Status.IDLE:
@@ -89,14 +99,19 @@ def _wait_for_end(run: ProgramRun, reader: _ResultReader) -> None:
             run.watch_open_transactions()
         elif status in (Status.STALLED, Status.OVERDUE):
             if status is Status.OVERDUE:
-                results = pluralize(reader.shortfall.missing_count, "result")
                 text = f"kcluster timed out waiting for {results}, and restarts the program"
                 run.setup.progress.say(f"{run_title(run.history)}: {text}")
             _stop_program(run, reader, is_stalled=status is Status.STALLED)
+            if status is Status.OVERDUE and is_missing:
+                on_missing(run.history)
         elif status is Status.LATE and not was_late and is_quiet:
             was_late = True
             late_s = run.pace.late_s
             run.note(f"results are missing; waiting {late_s:g} s for them (--settle extends that)")
+            if is_missing:
+                text = f"{results} missing so far; waiting {late_s:g} s for late results"
+                run.setup.progress.say(f"{run_title(run.history)}: {text}")
+                on_missing(run.history)
     run.record(
         Ended,
         run.with_offsets("the trial ends"),

@@ -70,6 +70,7 @@ def run_scenario(
     *,
     is_second_try: bool,
     may_probe: bool,
+    on_missing: Callable[[History], None],
 ) -> None:
     """Run the trial of `history` on a new cluster, and record there what happens. `may_probe`
     allows a probe of a program that may be idle (see `waiting.py`)."""
@@ -82,4 +83,4 @@ def run_scenario(
         STEPS[trial.scenario_id](context)
         context.end_fault()
         run.pace = replace(run.pace, may_be_probed=may_probe and can_be_probed(history, run.pace))
-        finish_run(run, profile, setup.histories.references)
+        finish_run(run, profile, setup.histories.references, on_missing)

@@ -135,12 +135,13 @@ class SweepRunner:
         trace: Trace,
         is_ready_for_check: Callable[[History], bool],
         judge: Callable[[History], TrialReport],
+        on_missing: Callable[[History], None],
     ) -> None:
         """Prepare a sweep.
 
         `judge` takes the finished history of a point, and returns its report. Unless the history
         `is_ready_for_check`, that needs a further reference, which has to wait until the sweep's
-        run has ended.
+        run has ended. `on_missing` is passed to `finish_run`.
         """
         self._is_ready_for_check = is_ready_for_check
         self._unjudged: History | None = None
@@ -149,6 +150,7 @@ class SweepRunner:
         self._profile = profile
         self._trace = trace
         self._judge = judge
+        self._on_missing = on_missing
         self._open = {point.identity: point for point in sweep.points(trace)}
         self._tries: Counter[object] = Counter()
         self._outlasted: set[Target] = set()
@@ -229,7 +231,7 @@ class SweepRunner:
         if context.refusal and context.refusal.is_outlasted:
             self._outlasted.add(point.target)
         try:
-            finish_run(run, self._profile, self._setup.histories.references)
+            finish_run(run, self._profile, self._setup.histories.references, self._on_missing)
         except Unhealthy as error:
             self._leave_out_point(point, Abandoned(Obstacle.ENDED_EARLY, error.what))
             raise

@@ -2,13 +2,15 @@
 
 Each run has a thread, a cluster and a directory of its own. A trial that gives the program only a
 part of the input, or that requires only a part, gets a further reference for that part.
+
+A loss is *confirmed* by one more reference. Unless the user has named the trials, that ends all
+other runs. No reference follows then, so nothing can withdraw the loss.
 """
 
 from __future__ import annotations
 
 import contextlib
 import threading
-import time
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
 from functools import partial
@@ -31,7 +33,6 @@ from kcluster.tools.trials.program_checks.history import (
     Question,
     Stopped,
 )
-from kcluster.tools.trials.program_checks.ledger import build_ledger
 from kcluster.tools.trials.program_checks.options import Line
 from kcluster.tools.trials.program_checks.profile import Profile
 from kcluster.tools.trials.program_checks.results import FindingKind, Results
@@ -45,10 +46,11 @@ from kcluster.tools.trials.program_checks.run_comparison import (
 from kcluster.tools.trials.program_checks.scenarios import Trial
 from kcluster.tools.trials.report import TrialReport
 from kcluster.tools.trials.runs.reference_runs import REPEATING_EMPTY, ask_program, run_reference
-from kcluster.tools.trials.runs.run import POLL_S, ProgramExited, RunsCancelled, never, run_title
+from kcluster.tools.trials.runs.run import POLL_S, ProgramExited, RunsCancelled, run_title
 from kcluster.tools.trials.runs.shared_setup import SharedSetup
 from kcluster.tools.trials.scenario_steps import run_scenario
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
+from kcluster.tools.trials.scheduling.confirmation import Confirmation, EarlyConfirmation
 from kcluster.tools.trials.scheduling.schedule import (
     Task,
     estimate_points_s,
@@ -70,17 +72,15 @@ T = TypeVar("T")
 
 
 class TrialRunner:
-    def __init__(
-        self, setup: SharedSetup, profile: Profile, scenario_ids: Sequence[str], stop_s: float
-    ) -> None:
-        """Plan the trials of these scenarios. From the monotonic time `stop_s` on, a lost record
-        ends all runs."""
+    def __init__(self, setup: SharedSetup, profile: Profile, scenario_ids: Sequence[str]) -> None:
+        """Plan the trials of these scenarios."""
         self._setup = setup
         self._profile = profile
-        self._stop_s = stop_s
         self._has_loss = False
         self._references = setup.histories.references
         self._reference_locks: dict[frozenset[Line] | Question, threading.Lock] = {}
+        self._early = EarlyConfirmation(self._run_confirming_reference)
+        self._ended_tasks = threading.Semaphore(0)
         self._first_loss_lock = threading.Lock()
         self._choice_lock = threading.Lock()
         self._trace_lock = threading.Lock()
@@ -139,22 +139,37 @@ class TrialRunner:
         serial_calls = [partial(self._run_next, serial, jobs)] * len(serial)
         parallel_calls = [self._ask_in_advance] if self._profile.database_outputs else []
         parallel_calls += [partial(self._run_next, parallel, jobs)] * len(parallel)
+        parallel_calls.append(partial(self._stand_by, len(serial) + len(parallel)))
         try:
-            run_in_parallel(setup, serial_calls, 1, lambda: self._is_stopped)
-            run_in_parallel(setup, parallel_calls, jobs, lambda: self._is_stopped)
+            run_in_parallel(setup, serial_calls, 1)
+            run_in_parallel(setup, parallel_calls, jobs)
         finally:
             self._arrange_histories()
-        setup.stops.clear()
-        if any(map(self._has_unconfirmed_values, setup.histories.trials)):
-            self._confirm(setup.histories.trials)
+        unconfirmed = list(filter(self._has_unconfirmed_values, setup.histories.trials))
+        if self._is_stopped:
+            for history in unconfirmed:
+                outcome = check(history, self._profile, self._references).outcome
+                if outcome.finding_kinds or outcome.has_remainder:  # The values may vary anyway.
+                    history.abandoned = STOPPED
+        elif unconfirmed:
+            self._add_confirming(self._run_confirming_reference(None), setup.histories.trials)
 
     def _run_next(self, waiting: list[Task], jobs: int) -> None:
         """Take one of the waiting tasks, and run it. Their order changes with the trace."""
+        self._early.run_offered()
         with self._choice_lock:
             task = next_task(waiting, jobs, is_traced=self._trace is not None)
             waiting.remove(task)
         with self._setup.progress.running(task.subject):
             task.run()
+        self._ended_tasks.release()
+
+    def _stand_by(self, task_count: int) -> None:
+        """Keep a thread for early confirmations, until so many tasks have ended."""
+        while task_count and not self._setup.stops.is_set():
+            self._early.run_offered()
+            if self._ended_tasks.acquire(timeout=POLL_S):
+                task_count -= 1
 
     def _arrange_histories(self) -> None:
         """Sort the histories for the report. An unfinished trial loses its runs that do not apply,
@@ -172,17 +187,18 @@ class TrialRunner:
 
     @property
     def _is_stopped(self) -> bool:
-        return self._has_loss and time.monotonic() >= self._stop_s
+        return self._has_loss and not self._setup.plan.trials
 
     def _results_without_faults(self, lines: Sequence[Line]) -> Results:
         """Return the results of a part of the input. Trials share the reference that has them."""
         with self._reference_locks.setdefault(frozenset(lines), threading.Lock()):
             reference = find_reference(self._references, lines)
             if reference is None:
-                reference = self._add_reference(lines=lines)
+                reference = self._run_reference(lines=lines)
+                self._references.append(reference)
         return reference.results
 
-    def _add_reference(self, *, number: int = 0, lines: Sequence[Line] | None = None) -> History:
+    def _run_reference(self, *, number: int = 0, lines: Sequence[Line] | None = None) -> History:
         """Run the program without faults, and once more if it leaves no result. Raises Unhealthy if
         it still leaves none, although another reference has results for that input."""
         setup = self._setup
@@ -193,7 +209,6 @@ class TrialRunner:
             reference = run_reference(setup, self._profile.pace, number, lines, may_be_late=True)
         if is_empty(reference):
             raise_if_contradicted(reference, self._references, self._profile.outputs)
-        self._references.append(reference)
         return reference
 
     def _ask(self, question: Question) -> None:
@@ -240,23 +255,38 @@ class TrialRunner:
         checked = check(history, self._profile, self._references)
         return FindingKind.LOST in checked.outcome.finding_kinds
 
-    def _confirm(self, finished: Sequence[History]) -> None:
-        """Run the program once more without faults, which shows whether the new values of these
-        runs vary anyway."""
-        self._setup.progress.say("some values are new; running the program again without faults")
-        self._add_reference(number=2)
-        self._profile = self._profile.with_outputs_of(self._references)
+    def _plan_confirmation(self, history: History) -> Confirmation:
+        comparison = RunComparison(history, self._profile, self._references)
+        lines = None if comparison.has_unexpected_values() else comparison.ledger.required
+        finished = [*self._setup.histories.trials, history] if lines is None else []
+        return Confirmation(
+            history=history, results=history.results, lines=lines, finished=finished
+        )
+
+    def _on_missing(self, history: History) -> None:
+        if not self._has_loss:
+            self._early.offer(self._plan_confirmation(history))
+
+    def _run_confirming_reference(self, lines: list[Line] | None) -> History | None:
+        """Run the reference for `Confirmation.lines`. Returns None if that has no input."""
+        say = self._setup.progress.say
+        if lines is None:
+            say("some values are new; running the program again without faults")
+            return self._run_reference(number=2)
+        if not lines:
+            return None
+        say("results are missing; running the program without faults")
+        return self._run_reference(lines=lines)
+
+    def _add_confirming(self, reference: History | None, finished: Sequence[History]) -> None:
+        """Add a reference that checks the new values of the `finished` runs. Without such runs, the
+        profile stays, so that a result which is merely missing cannot come to pass."""
+        if reference:
+            self._references.append(reference)
+        if finished:
+            self._profile = self._profile.with_outputs_of(self._references)
         for history in finished:
             history.is_confirmed = True
-
-    def _run_after_loss(self, history: History) -> None:
-        """Make the reference that shows whether the loss needs the fault. Only one for new values
-        changes the profile, so that a result which is merely missing cannot come to pass."""
-        if self._has_unconfirmed_values(history):
-            self._confirm([*self._setup.histories.trials, history])
-        elif lines := build_ledger(history, self._profile).required:
-            self._setup.progress.say("results are missing; running the program without faults")
-            self._add_reference(lines=lines)
 
     def _add_needed_references(self, history: History) -> None:
         """Run the references that the checker needs for a finished run. They do not run beside it,
@@ -268,14 +298,18 @@ class TrialRunner:
                 self._ask(question)
             with self._first_loss_lock:
                 if self._may_have_first_loss(history):
-                    self._run_after_loss(history)
-                    self._has_loss |= self._shows_loss(history)
+                    if self._profile.database_outputs:  # The answer may explain missing rows.
+                        self._ask_in_advance()
+                    self._add_confirming(*self._early.complete(self._plan_confirmation(history)))
+                    if self._shows_loss(history):
+                        self._has_loss |= not self._has_unconfirmed_values(history)
         except Unhealthy as error:  # The checker sees that the reference is missing.
             self._setup.warn(error.what)
         except RunsCancelled as error:
             if not self._is_stopped:  # The report after an error or Ctrl-C has this run too.
                 self._setup.histories.trials.append(history)
             history.abandoned = self._abandoned_by(error)
+        self._early.withdraw(history)
 
     def _abandoned_by(self, error: Exception) -> Abandoned:
         """Return why a run has ended early. Raises RunsCancelled unless a loss has stopped it."""
@@ -341,6 +375,7 @@ class TrialRunner:
                 phases,
                 is_second_try=is_second_try,
                 may_probe=may_probe,
+                on_missing=self._on_missing,
             )
         except (FaultNotTriggered, ProgramExited) as error:
             history.abandoned = self._abandoned_by(error)
@@ -403,6 +438,7 @@ class TrialRunner:
             trace=self._traced(),
             is_ready_for_check=self._is_ready_for_check,
             judge=judge,
+            on_missing=self._on_missing,
         )
         try:
             runner.run()
@@ -429,14 +465,9 @@ def _position_in_report(history: History, trials: Sequence[Trial]) -> tuple[int,
     return trials.index(owner), list(PointFailure).index(trial.point_fault.failure)
 
 
-def run_in_parallel(
-    setup: SharedSetup,
-    calls: Iterable[Callable[[], T]],
-    jobs: int,
-    should_stop: Callable[[], bool] = never,
-) -> list[T]:
+def run_in_parallel(setup: SharedSetup, calls: Iterable[Callable[[], T]], jobs: int) -> list[T]:
     """Run the calls in up to `jobs` threads, and return their results. The first error, also
-    Ctrl-C, ends the others and is raised. The calls are also ended once `should_stop` is true."""
+    Ctrl-C, ends the others and is raised."""
     with ThreadPoolExecutor(jobs, "run") as threads:
         try:
             futures = [threads.submit(call) for call in calls]
@@ -447,8 +478,6 @@ def run_in_parallel(
                 done, pending = wait(pending, POLL_S, FIRST_EXCEPTION)
                 for future in done:
                     future.result()
-                if should_stop():
-                    setup.stops.set()
         except BaseException:
             setup.stops.set()
             raise
