@@ -39,7 +39,6 @@ FOLLOWED_NODES = (
 
 EXCEPTIONS = {
     "The text names a command, but does not suggest that the user run it.": [
-        ("cli/commands/run.py", "the cluster of kcluster run"),
         ("cli/consumer_worker.py", "does not accept"),
         ("cli/records/produce_input.py", "is an export of"),
         ("cluster/program_env.py", "that `kcluster run` started"),
