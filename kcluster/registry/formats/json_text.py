@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import functools
 import json
 from collections.abc import Callable
 from decimal import Context, Decimal
+from json.encoder import encode_basestring
 from typing import Any, Final, NoReturn
 
 from kcluster.registry.formats.schema import DEPTH_MAX
 
 _TOO_DEEP: Final = f"it is nested more than {DEPTH_MAX} levels deep"
-_quoted: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
+_encode_scalar: Final = json.JSONEncoder(allow_nan=False).encode
+_reused_decoder: Final[Any] = functools.lru_cache(maxsize=8)(json.JSONDecoder)
+"""`json.loads` would build a decoder for each text, which takes as long as parsing a short one."""
 
 
 class ExactNumber(Decimal):
@@ -24,11 +28,19 @@ def parse(text: str | bytes, parse_float: Callable[[str], object] = ExactNumber)
     """Parse JSON that is nested at most DEPTH_MAX levels deep. `parse_float` converts the numbers
     that have a fraction or an exponent. Raises ValueError."""
     try:
-        value = json.loads(text, parse_float=parse_float, parse_constant=_reject_nan_or_infinity)
+        value = json.loads(
+            text,
+            cls=_reused_decoder,
+            parse_float=parse_float,
+            parse_constant=_reject_nan_or_infinity,
+        )
     except RecursionError:
         raise ValueError(_TOO_DEEP) from None
     except ArithmeticError:
         raise ValueError("the exponent of a number is too large") from None
+    brackets: Any = "[{" if isinstance(text, str) else b"[{"
+    if sum(map(text.count, brackets)) <= DEPTH_MAX:  # Each level needs an opening bracket.
+        return value
     level = [value]
     for _ in range(DEPTH_MAX + 1):
         next_level: list[Any] = []
@@ -52,24 +64,37 @@ def float_if_exact(text: str) -> float | Decimal:
 
 def serialize(value: object, *, sort: bool = False) -> str:
     """Serialize a value as JSON without spaces. Raises ValueError."""
-
-    def serialize_value(value: object, depth: int) -> str:
-        if depth > DEPTH_MAX:
-            raise ValueError(_TOO_DEEP)
-        if isinstance(value, dict) and all(isinstance(key, str) for key in value):
-            keys = sorted(value) if sort else value
-            members = [f"{_quoted(key)}:{serialize_value(value[key], depth + 1)}" for key in keys]
-            return "{" + ",".join(members) + "}"
-        if isinstance(value, list | tuple):
-            return "[" + ",".join([serialize_value(item, depth + 1) for item in value]) + "]"
-        if isinstance(value, Decimal) and value.is_finite():
-            return str(value)
-        if isinstance(value, str | int | float | None):
-            return _quoted(value)
-        raise ValueError(f"JSON cannot hold this {type(value).__name__}")
-
     # UTF-8 has no bytes for half of a surrogate pair, so such a character stays an escape.
-    return serialize_value(value, 0).encode(errors="backslashreplace").decode()
+    return _serialize(value, sort, 0).encode(errors="backslashreplace").decode()
+
+
+def _serialize(value: object, sort: bool, depth: int) -> str:
+    if depth > DEPTH_MAX:
+        raise ValueError(_TOO_DEEP)
+    if isinstance(value, str):
+        return encode_basestring(value)
+    if type(value) is int or (isinstance(value, Decimal) and value.is_finite()):
+        return str(value)
+    if isinstance(value, dict):
+        members = []
+        try:
+            for key in sorted(value) if sort else value:
+                members.append(
+                    f"{encode_basestring(key)}:{_serialize(value[key], sort, depth + 1)}"
+                )
+        except TypeError:  # A key is not a string.
+            raise ValueError(f"JSON cannot hold this {type(value).__name__}") from None
+        return "{" + ",".join(members) + "}"
+    if isinstance(value, (list, tuple)):
+        items = []
+        for item in value:  # A comprehension would make each call allocate cells for its variables.
+            items.append(_serialize(item, sort, depth + 1))
+        return "[" + ",".join(items) + "]"
+    if value is None:
+        return "null"
+    if isinstance(value, int | float):
+        return _encode_scalar(value)
+    raise ValueError(f"JSON cannot hold this {type(value).__name__}")
 
 
 def is_multiple(number: int | Decimal, divisor: int | Decimal) -> bool:
