@@ -9,10 +9,12 @@ import base64
 import bisect
 import contextlib
 import hmac
+import io
 import os
 import re
 import tempfile
 import uuid
+from collections.abc import Callable
 from datetime import date, timedelta
 from decimal import Decimal
 from pathlib import Path
@@ -29,6 +31,7 @@ SECRET_LENGTH_MIN: Final = 16
 KINDS: Final = ("text", "name", "email", "uuid", "digits", "date")
 
 _NUMBER: Final = re.compile(r"-?\d+(\.\d+)?")
+_DIGIT_RUN: Final = re.compile(r"\d+")
 _DIGITS_AT_ONCE: Final = 60
 _BOUNDS: Final[list[int]] = sorted(
     [10**count for count in range(_DIGITS_AT_ONCE + 1)] + [1 << bits for bits in (31, 32, 63, 64)]
@@ -36,7 +39,10 @@ _BOUNDS: Final[list[int]] = sorted(
 """A number and its pseudonym lie between the same two bounds, so the pseudonym has the same length
 and fits the same type."""
 _ROUNDS: Final = 8
+_CACHED_HALF_MAX: Final = 1 << 12
+"""The rounds keep their results for numbers of up to 7 digits, which takes at most 5 MB."""
 _SYLLABLES: Final = [first + second for first in "bdfghjklmnprstvz" for second in "aeiou"]
+_SYLLABLE_OF_BYTE: Final = [_SYLLABLES[byte % len(_SYLLABLES)] for byte in range(256)]
 
 
 def read_secret() -> tuple[bytes, str]:
@@ -69,12 +75,32 @@ def _create_secret_file(file: Path) -> None:
         raise UsageError(f"cannot write {file}", str(error.strerror), hint) from None
 
 
+class _Round(dict[int, int]):
+    """One round of a Feistel network. It maps one half of a number to what the round adds to the
+    other half."""
+
+    def __init__(self, digest: Callable[[str], bytes], label: str, half: int) -> None:
+        self._digest = digest
+        self._label = label
+        self._half = half
+
+    def __missing__(self, right: int) -> int:
+        mixed = int.from_bytes(self._digest(f"{self._label} {right}")) % self._half
+        if self._half <= _CACHED_HALF_MAX:
+            self[right] = mixed
+        return mixed
+
+
 class Pseudonymizer:
     def __init__(self, secret: bytes) -> None:
-        self._secret = secret
+        self._keyed = hmac.new(secret, digestmod="sha256")
+        self._rounds: dict[int, list[_Round]] = {}
+        """The rounds for the numbers that begin at each of `_BOUNDS`."""
 
     def digest(self, text: str) -> bytes:
-        return hmac.digest(self._secret, text.encode(errors="surrogatepass"), "sha256")
+        mac = self._keyed.copy()
+        mac.update(text.encode(errors="surrogatepass"))
+        return mac.digest()
 
     def pseudonym_of(self, value: str | float | Decimal, kind: str) -> object:
         """Return a pseudonym of the same type as `value`. Raises ValueError if `kind` is `date` and
@@ -88,7 +114,7 @@ class Pseudonymizer:
 
     def _mask_string(self, text: str, kind: str) -> str:
         # Protobuf's 64-bit integers and Avro's decimals arrive as text, and have to stay numbers.
-        if _NUMBER.fullmatch(text) or (kind == "digits" and re.search(r"\d", text)):
+        if _NUMBER.fullmatch(text) or (kind == "digits" and _DIGIT_RUN.search(text)):
             return self._mask_digits(text)
         if kind == "uuid":
             return str(uuid.UUID(bytes=self.digest(f"uuid {text.lower()}")[:16], version=4))
@@ -97,7 +123,7 @@ class Pseudonymizer:
             first = date.fromisoformat(text[:10]).replace(month=1, day=1)
             return f"{first + timedelta(int.from_bytes(digest) % 365)}{text[10:]}"
         if kind == "name":
-            letters = "".join(_SYLLABLES[byte % len(_SYLLABLES)] for byte in digest[:8])
+            letters = digest[:8].decode("latin-1").translate(_SYLLABLE_OF_BYTE)
             return f"{letters[:6]} {letters[6:]}".title()
         # 16 letters and digits are also valid base64, which is how Protobuf's bytes arrive.
         word = base64.b32encode(digest[:10]).decode().lower()
@@ -105,13 +131,15 @@ class Pseudonymizer:
 
     def _mask_digits(self, text: str) -> str:
         """Replace the digits in a string. Other characters and leading zeros stay."""
-        old = "".join(re.findall(r"\d", text))
+        old = "".join(_DIGIT_RUN.findall(text))
         new = ""
         for start in range(0, len(old), _DIGITS_AT_ONCE):
             part = old[start : start + _DIGITS_AT_ONCE]
-            new += f"{self._permute_number(int(part)):0{len(part)}}"
-        digits = iter(new)
-        return re.sub(r"\d", lambda _: next(digits), text)
+            new += str(self._permute_number(int(part))).zfill(len(part))
+        if old == text:
+            return new
+        digits = io.StringIO(new)
+        return _DIGIT_RUN.sub(lambda run: digits.read(len(run[0])), text)
 
     def _permute_number(self, number: int) -> int:
         """Map a number to another one of the same length. Two numbers never get the same result.
@@ -123,11 +151,13 @@ class Pseudonymizer:
         low = _BOUNDS[index - 1]
         size = _BOUNDS[index] - _BOUNDS[index - 1]
         half: int = 1 << ((size.bit_length() + 1) // 2)
+        if low not in self._rounds:
+            labels = (f"number {low} {step}" for step in range(_ROUNDS))
+            self._rounds[low] = [_Round(self.digest, label, half) for label in labels]
         number -= low
         while True:
             left, right = divmod(number, half)
-            for step in range(_ROUNDS):
-                mixed = int.from_bytes(self.digest(f"number {low} {step} {right}"))
-                left, right = right, (left + mixed) % half
+            for mixed in self._rounds[low]:
+                left, right = right, (left + mixed[right]) % half
             if (number := left * half + right) < size:
                 return low + number
