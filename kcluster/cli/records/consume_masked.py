@@ -59,13 +59,12 @@ def open_masker(
         warn_once((warning.topic, warning.text) for warning in warnings)
 
     def mask_record(consumed: ConsumerRecord) -> ConsumerRecord:
-        change = masks.mask_function(consumed.topic)
+        change = masks.mask_function(consumed.topic, samples=True)
         try:
             record = change(consumed.record) if change else consumed.record
         except UsageError as error:
             what = f"the output is incomplete: {error.what}"
             raise _mask_error(what, error.why, error.hint) from None
-        masks.dry_run_on_record(consumed.topic, consumed.record)
         return ConsumerRecord(consumed.tp, record)
 
     def mask_records(polled_records: Sequence[ConsumerRecord]) -> list[ConsumerRecord]:

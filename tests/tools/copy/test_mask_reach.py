@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import gc
 import json
+import tracemalloc
 
 import pytest
 
 from kcluster.errors import UsageError
 from kcluster.registry.values import KEY_HEADER, VALUE_HEADER
+from kcluster.tools.copy.masks import field_search
 from kcluster.tools.copy.masks.pseudonyms import Pseudonymizer
 from kcluster.wire.records.batches import Record
 from tests.support.copy.masking import ANN, SECRET, Read, in_json, masked
@@ -204,3 +207,30 @@ def test_a_rule_reaches_a_field_in_a_header_and_a_header_with_its_flat_name(read
     original = Record(headers=[("user", b'{"id": 4711}'), ("user.id", b"4711")])
     result = masked(read('[t]\nheader.user.id = "digits"'), original)
     assert result.headers == [("user", b'{"id":9178}'), ("user.id", b"9178")]
+
+
+def test_objects_with_the_same_names_are_matched_by_their_own_labels_and_rules(read: Read) -> None:
+    entries = [{"name": name, "value": 1} for name in ("email", "color")]
+    result = in_json(read('[t]\nvalue.tags.email = "null"'), {"tags": entries})
+    assert [entry["value"] for entry in result["tags"]] == [None, 1]
+    assert in_json(read('[t]\nvalue.a = "null"'), {"a": 1, "b": 2}) == {"a": None, "b": 2}
+    assert in_json(read('[t]\nvalue.b = "null"'), {"a": 1, "b": 2}) == {"a": 1, "b": None}
+
+
+@pytest.mark.parametrize(("count", "length"), [(1, 1), (30, 1), (1, 5_000), (1, 200_000)])
+def test_maps_with_ever_new_keys_and_numbers_take_bounded_memory(
+    read: Read, monkeypatch: pytest.MonkeyPatch, count: int, length: int
+) -> None:
+    monkeypatch.setattr(field_search, "CACHE_BYTES_MAX", 50_000)
+    masks = read('[t]\nvalue."*" = "digits"')
+    tracemalloc.start()
+    try:
+        for number in range(10**12, 10**12 + 150):
+            value = {f"{number}x{index}".ljust(length, "x"): number for index in range(count)}
+            assert number not in in_json(masks, value).values()
+        del value
+        gc.collect()
+        kept_bytes, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert kept_bytes < 100_000

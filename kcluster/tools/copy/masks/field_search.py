@@ -9,6 +9,8 @@ For the rule `value.customer.email`, a search finds the field in one of three wa
 A search looks ELSEWHERE only below an object in which the first two ways find nothing, and in a
 field that is named like a payload. So a record that fits a rule keeps its other fields. A `keep`
 rule applies only AS_WRITTEN, because any other match would let more data pass in clear.
+
+The records of a topic mostly have the same fields, so all that depends only on names is cached.
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import enum
+import functools
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
@@ -42,6 +45,12 @@ _STATES: Final = (
 
 _SEPARATOR: Final = re.compile(r"(?:[./]|\[\d+\])+(?:\d+(?:[./]|$))*")
 """The separators between the parts of a flat name, as in `items[0].note` and `items.0.note`."""
+_JSON_START: Final = re.compile(r'[\s["\\]*{')
+
+CACHE_BYTES_MAX: Final = 4 << 20
+"""The bound of the cached routes, by an estimate of their size. A map can have any keys."""
+_ITEM_BYTES: Final = 400
+"""An upper estimate for what a name, a search or a step takes in the cache, without its text."""
 
 
 class MatchKind(enum.IntEnum):
@@ -62,48 +71,134 @@ class RulePathSearch(NamedTuple):
     """Whether the rule names the present field, and not only through `*`."""
 
 
-def searches_by_field(
-    searches: list[RulePathSearch], fields: Mapping[str, Any]
-) -> dict[str, list[RulePathSearch]]:
-    """Return, for each field of an object, the searches that have to continue inside that field."""
-    inner = {name: searches_for_field(searches, name, fields) for name in fields}
+Searches = tuple[RulePathSearch, ...]
+
+
+class FieldMatch(NamedTuple):
+    """The outcome for a field at which the path of at least one rule ends."""
+
+    winner: RulePathSearch
+    """The search of the rule that applies."""
+    found_rules: frozenset[MaskRule]
+    """The rules whose path ends here, as it is written or in an equivalent shape."""
+    below: Searches
+    """The searches that continue inside the field."""
+
+
+class Routes(NamedTuple):
+    """The fields of an object that the paths of the rules lead into."""
+
+    by_search: Mapping[RulePathSearch, list[tuple[str, RulePathSearch]]]
+    """The fields that each search matches, each with the state of the search inside it."""
+    by_field: Mapping[str, Searches]
+    """The searches that continue in a field, without those that another rule overrides."""
+    envelopes: list[str]
+    """The fields that are named like a payload."""
+    rules_with_parent: frozenset[MaskRule]
+    """The rules whose field belongs in this object."""
+
+
+_Shape = tuple[Searches, tuple[str, ...], str | None]
+"""The searches that reach an object, its names, and its label if it is the entry of a map."""
+
+
+class _RouteCache(dict[_Shape, Routes]):
+    """Computes missing routes, and starts anew when it is full. Unlike `LruCache`, it runs no
+    Python code for a hit, of which each record has several."""
+
+    size = 0
+
+    def __missing__(self, shape: _Shape) -> Routes:
+        searches, names, label = shape
+        routes = _compute_routes(searches, names, label)
+        items = 2 + len(searches) + len(names) + sum(map(len, routes.by_search.values()))
+        size = _ITEM_BYTES * items + 4 * (sum(map(len, names)) + len(label or ""))
+        if size <= CACHE_BYTES_MAX:
+            if self.size + size > CACHE_BYTES_MAX:
+                self.clear()
+                self.size = 0
+            self[shape] = routes
+            self.size += size
+        return routes
+
+
+_ROUTES: Final = _RouteCache()
+
+
+def find_routes(searches: Searches, fields: Mapping[str, Any]) -> Routes:
+    """Advance the searches of the masking rules into the fields of an object."""
+    label = fields.get("name", fields.get("key")) if "value" in fields else None
+    return _ROUTES[searches, tuple(fields), label if isinstance(label, str) else None]
+
+
+def _compute_routes(searches: Searches, names: tuple[str, ...], label: str | None) -> Routes:
+    by_search: dict[RulePathSearch, list[tuple[str, RulePathSearch]]] = {}
+    by_field: dict[str, list[RulePathSearch]] = {}
     for search in searches:
+        by_search[search] = [
+            (name, step) for name in names for step in _step_into_field(search, name, names, label)
+        ]
+        for name, step in by_search[search]:
+            by_field.setdefault(name, []).append(step)
+    applying = {
+        name: tuple(
+            step
+            for step in dict.fromkeys(steps)
+            if not _is_overridden_by_exact_rule(step, steps, name, names)
+        )
+        for name, steps in by_field.items()
+    }
+    envelopes = [name for name in names if name in ENVELOPES]
+    rules_with_parent = frozenset(search.rule for search in searches if len(search.rest) == 1)
+    return Routes(by_search, applying, envelopes, rules_with_parent)
+
+
+def searches_by_field(routes: Routes, fields: Mapping[str, Any]) -> dict[str, Searches]:
+    """Return the searches that have to continue inside the fields of an object, on the paths of
+    their rules or elsewhere. A field without any may be left out."""
+    inner = dict(routes.by_field)
+    for search, steps in routes.by_search.items():
         if search.rule.keeps_value:
             continue
-        is_lost = not _has_rule_field(search, fields) and _may_contain_field(search, fields)
-        names_to_enter = fields.keys() if is_lost else fields.keys() & ENVELOPES
-        for name in names_to_enter:
+        is_lost = not _leads_to_field(steps, fields) and _may_contain_field(search, fields)
+        entered = dict(steps) if is_lost else ()
+        for name in fields if is_lost else routes.envelopes:
             below = _descend_off_rule_path(search, name)
             # Connect's schema has no data. A search that has already entered a field continues
             # inside that field.
             is_open = is_lost and not (name == "schema" and "payload" in fields)
-            is_open = is_open and not _step_into_field(search, name, fields)
+            is_open = is_open and name not in entered
             # An envelope of the user's own may have an `id`, as its payload has.
             if is_open or (name in ENVELOPES and _has_rule_field(below, fields[name])):
-                inner[name] = list(dict.fromkeys([*inner[name], below]))
+                inner[name] = tuple(dict.fromkeys([*inner.get(name, ()), below]))
     return inner
 
 
-def searches_for_field(
-    searches: Iterable[RulePathSearch], name: str, fields: Mapping[str, Any]
-) -> list[RulePathSearch]:
-    """Advance the searches of the masking rules into the field `name`, which is one of `fields`,
-    and return the searches that match it."""
-    steps = [step for search in searches for step in _step_into_field(search, name, fields)]
-    return steps and [
-        step
-        for step in dict.fromkeys(steps)
-        if not _is_overridden_by_exact_rule(step, steps, name, fields)
-    ]
+@functools.lru_cache(maxsize=256)  # An entry has no data of a record, and about 1 KB.
+def match_field(searches: Searches) -> FieldMatch | None:
+    """Return the outcome for the field that these searches have reached, or None if no rule's path
+    ends there."""
+    if not (arrived := [search for search in searches if not search.rest]):
+        return None
+    winner = _winning_search(arrived)
+    found = (search.rule for search in arrived if search.match_kind is not MatchKind.ELSEWHERE)
+    below = tuple(search for search in searches if search.rest)
+    if winner.rule.keeps_value and winner.is_named:  # The user has decided about this field.
+        below = tuple(search._replace(is_named=False) for search in as_written(below))
+    return FieldMatch(winner, frozenset(found), below)
 
 
-def winning_search(matches: list[RulePathSearch]) -> RulePathSearch:
+def as_written(searches: Iterable[RulePathSearch]) -> Searches:
+    return tuple(search for search in searches if search.match_kind is MatchKind.AS_WRITTEN)
+
+
+def _winning_search(matches: list[RulePathSearch]) -> RulePathSearch:
     """Choose which masking rule applies when the paths of several end at the same field.
 
     The last rule that matches as written wins, unless it is a `keep` rule that matches only through
     `*`.
     """
-    written = [search for search in matches if search.match_kind is MatchKind.AS_WRITTEN]
+    written = as_written(matches)
     others = [search for search in matches if search.match_kind is not MatchKind.AS_WRITTEN]
     if written and not (others and written[-1].rule.keeps_value and not written[-1].is_named):
         return written[-1]
@@ -113,7 +208,7 @@ def winning_search(matches: list[RulePathSearch]) -> RulePathSearch:
 def looks_like_json(value: object) -> bool:
     """Whether a value is a string that seems to hold JSON objects, perhaps encoded several
     times."""
-    return isinstance(value, str) and re.match(r'[\s["\\]*{', value) is not None
+    return isinstance(value, str) and "{" in value and _JSON_START.match(value) is not None
 
 
 def text_has_field(search: RulePathSearch, text: str) -> bool:
@@ -132,7 +227,7 @@ def text_has_field(search: RulePathSearch, text: str) -> bool:
 
 
 def _step_into_field(
-    search: RulePathSearch, name: str, fields: Mapping[str, Any]
+    search: RulePathSearch, name: str, names: tuple[str, ...], label: str | None
 ) -> list[RulePathSearch]:
     rule, rest, match_kind, _ = search
     spelled = normalize_name(name)
@@ -158,13 +253,12 @@ def _step_into_field(
         steps.append(
             RulePathSearch(rule, rule_names[len(field_names) :], match_kind, is_named=False)
         )
-    if name in ENVELOPES and ENVELOPES[name] in fields:
+    if name in ENVELOPES and ENVELOPES[name] in names:
         steps.append(RulePathSearch(rule, rest, match_kind, is_named=False))
         if any(name in row and rest[0] in map(normalize_name, row) for row in _STATES):
             steps.append(RulePathSearch(rule, rest[1:], match_kind, is_named=False))
     # A map can be a list of its entries, as in [{"name": "email", "value": ...}].
-    label = fields.get("name", fields.get("key")) if name == "value" else None
-    if isinstance(label, str) and normalize_name(label) == rest[0]:
+    if name == "value" and label is not None and normalize_name(label) == rest[0]:
         steps.append(RulePathSearch(rule, rest[1:], match_kind))
     return steps
 
@@ -197,19 +291,25 @@ def _has_rule_field(search: RulePathSearch, value: Any) -> bool:
     Matches of the kind ELSEWHERE do not count."""
     if not search.rest:
         return True
-    if isinstance(value, list | TaggedUnionValue):
+    if isinstance(value, (list, TaggedUnionValue)):
         items = value.values() if isinstance(value, TaggedUnionValue) else value
-        return any(_has_rule_field(search, item) for item in items)
+        return any(map(functools.partial(_has_rule_field, search), items))
     if isinstance(value, dict):
-        steps = ((step, name) for name in value for step in _step_into_field(search, name, value))
-        return any(_has_rule_field(step, value[name]) for step, name in steps)
+        return _leads_to_field(find_routes((search,), value).by_search[search], value)
     with contextlib.suppress(ValueError):
         return looks_like_json(value) and _has_rule_field(search, json_text.parse(value))
     return False
 
 
+def _leads_to_field(steps: list[tuple[str, RulePathSearch]], fields: Mapping[str, Any]) -> bool:
+    for name, step in steps:  # noqa: SIM110 - `any` takes twice as long, for each rule and object.
+        if _has_rule_field(step, fields[name]):
+            return True
+    return False
+
+
 def _is_overridden_by_exact_rule(
-    search: RulePathSearch, searches: list[RulePathSearch], name: str, fields: Mapping[str, Any]
+    search: RulePathSearch, searches: list[RulePathSearch], name: str, names: tuple[str, ...]
 ) -> bool:
     """Whether a rule must not apply to the field `name`, because another rule spells that name
     exactly: a rule for `id` also matches `_id`, unless `_id` has its own. In case of doubt, the
@@ -220,10 +320,10 @@ def _is_overridden_by_exact_rule(
     index = len(rule.path) - len(search.rest) - 1
     if rule.spelling[index] == name:
         return False
-    written = [other.rule for other in searches if other.match_kind is MatchKind.AS_WRITTEN]
+    written = [other.rule for other in as_written(searches)]
     twins = [other for other in written if other is not rule and other.path == rule.path]
     exact = [other for other in twins if other.spelling[index] == name]
-    if rule.spelling[index] in fields:
+    if rule.spelling[index] in names:
         return rule.keeps_value or bool(exact)
     if rule.keeps_value:
         is_masked = any(other.topics == rule.topics and not other.keeps_value for other in twins)

@@ -3,22 +3,28 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from decimal import Decimal
-from typing import Any
+from typing import Any, Final
 
 from kcluster.registry.formats import json_text
 from kcluster.registry.formats.avro_values import TaggedUnionValue
 from kcluster.tools.copy.masks.field_search import (
+    FieldMatch,
     MatchKind,
-    RulePathSearch,
+    Searches,
+    as_written,
+    find_routes,
     looks_like_json,
+    match_field,
     searches_by_field,
-    searches_for_field,
     text_has_field,
-    winning_search,
 )
 from kcluster.tools.copy.masks.pseudonyms import Pseudonymizer
 from kcluster.tools.copy.masks.rules import CONSTANT, FieldPath, MaskRule, path_text
+
+_OPAQUE_ANY: Final = frozenset({"@type", "@bytes"})
+"""The fields of a Protobuf `Any` that could not be decoded."""
 
 
 class MaskingError(Exception):
@@ -47,7 +53,7 @@ class FieldMasker:
         """The fields that have no rule, and are in no object with a rule."""
         self.clear_texts: list[tuple[FieldPath, str]] = []
         """The strings and integers of the fields in `clear`."""
-        self.clear_names: list[tuple[FieldPath, str]] = []
+        self.clear_names: list[tuple[FieldPath, Iterable[str]]] = []
         """The names in the objects that have no `keep` rule, each with the path of its object. A
         map has data in its names, and no rule changes them."""
         self.replaced: dict[str, MaskRule] = {}
@@ -55,28 +61,25 @@ class FieldMasker:
         self.schema_ids: dict[str, int | str] = {}
         """The ids of the schemas with which the key and the value were decoded."""
 
-    def match_rule(self, searches: list[RulePathSearch], path: FieldPath) -> RulePathSearch | None:
-        """Return the search of the masking rule that applies to the field at `path`, or None if no
-        rule's path ends there. Also record which rules have matched."""
-        if not (arrived := [search for search in searches if not search.rest]):
-            return None
-        self.found_rules.update(
-            match.rule for match in arrived if match.match_kind is not MatchKind.ELSEWHERE
-        )
-        search = winning_search(arrived)
-        if search.match_kind is MatchKind.ELSEWHERE:
-            self.elsewhere.setdefault(search.rule, path)
-        elif not search.rule.keeps_value:
-            self.masked[path] = search.rule
-        return search
+    def match_rule(self, searches: Searches, path: FieldPath) -> FieldMatch | None:
+        """Return which masking rule applies to the field at `path`, or None if no rule's path ends
+        there. Also record which rules have matched."""
+        if match := match_field(searches):
+            self.found_rules |= match.found_rules
+            rule = match.winner.rule
+            if match.winner.match_kind is MatchKind.ELSEWHERE:
+                self.elsewhere.setdefault(rule, path)
+            elif not rule.keeps_value:
+                self.masked[path] = rule
+        return match
 
     def note_unmasked(self, path: FieldPath, value: object) -> None:
         self.clear.append(path)
-        if isinstance(value, str | int):
+        if isinstance(value, (str, int)):
             self.clear_texts.append((path, str(value)))
 
     def note_replaced(self, value: object, rule: MaskRule) -> None:
-        if isinstance(value, str | int):
+        if isinstance(value, (str, int)):
             self.replaced[str(value)] = rule
         elif isinstance(value, dict | list):
             for item in value.values() if isinstance(value, dict) else value:
@@ -85,7 +88,7 @@ class FieldMasker:
     def mask_value(
         self,
         value: Any,
-        searches: list[RulePathSearch],
+        searches: Searches,
         path: FieldPath,
         outer: MaskRule | None = None,
     ) -> Any:
@@ -94,19 +97,13 @@ class FieldMasker:
         `outer` is the rule for an object around the value. That rule applies to each field that has
         no rule of its own. Raises MaskingError.
         """
-        if searches and outer and not outer.keeps_value:
-            searches = [search for search in searches if search.match_kind is MatchKind.AS_WRITTEN]
         rule = outer
-        matched_search = self.match_rule(searches, path) if searches else None
-        if matched_search:
-            rule = matched_search.rule
-            searches = [search for search in searches if search.rest]
-            if rule.keeps_value and matched_search.is_named:
-                # The user has decided about this field.
-                written = (
-                    search for search in searches if search.match_kind is MatchKind.AS_WRITTEN
-                )
-                searches = [search._replace(is_named=False) for search in written]
+        if searches:
+            if outer and not outer.keeps_value:
+                searches = as_written(searches)
+            if match := self.match_rule(searches, path):
+                rule = match.winner.rule
+                searches = match.below
         masks = rule is not None and not rule.keeps_value
         if not (masks or searches or self._lists_fields):
             return value
@@ -114,11 +111,7 @@ class FieldMasker:
             self.note_replaced(value, rule)
             return None
         if isinstance(value, list):
-            return [self.mask_value(item, searches, path, rule) for item in value]
-        if isinstance(value, TaggedUnionValue):
-            return {
-                name: self.mask_value(item, searches, path, rule) for name, item in value.items()
-            }
+            return self._mask_array(value, searches, path, rule)
         if isinstance(value, dict):
             return self._mask_object(value, searches, path, rule)
         if rule and masks:
@@ -148,42 +141,47 @@ class FieldMasker:
             hint = '"digits" for a date that does not begin like 1985-03-02'
         raise MaskingError(why, hint)
 
+    def _mask_array(
+        self, items: list[Any], searches: Searches, path: FieldPath, rule: MaskRule | None
+    ) -> list[Any]:
+        # In `mask_value`, this comprehension would make each call allocate cells for its variables.
+        return [self.mask_value(item, searches, path, rule) for item in items]
+
     def _mask_object(
         self,
         fields: dict[str, Any],
-        searches: list[RulePathSearch],
+        searches: Searches,
         path: FieldPath,
         rule: MaskRule | None,
     ) -> dict[str, Any]:
+        masked = {}
+        if isinstance(fields, TaggedUnionValue):
+            for branch, item in fields.items():
+                masked[branch] = self.mask_value(item, searches, path, rule)
+            return masked
         if self._lists_fields and not _keeps_names(rule, searches):
-            self.clear_names += [(path, name) for name in fields]
-        if not searches:
-            return {
-                name: self.mask_value(fields[name], searches, (*path, name), rule)
-                for name in fields
-            }
-        is_opaque_any = fields.keys() == {"@type", "@bytes"}
-        if is_opaque_any and not searches_for_field(searches, "@bytes", fields):
-            for search in searches:
-                if search.match_kind is not MatchKind.ELSEWHERE and not search.rule.keeps_value:
-                    why = f"{search.rule} leads into an Any whose type the schema does not import"
-                    raise MaskingError(why, f'the rule "null" for {path_text(path)}')
-        self.rules_with_parent.update(search.rule for search in searches if len(search.rest) == 1)
-        return {
-            name: self.mask_value(fields[name], below, (*path, name), rule)
-            for name, below in searches_by_field(searches, fields).items()
-        }
+            self.clear_names.append((path, fields))
+        below = {}
+        if searches:
+            routes = find_routes(searches, fields)
+            if fields.keys() == _OPAQUE_ANY and not routes.by_field.get("@bytes"):
+                _refuse_opaque_any(searches, path)
+            self.rules_with_parent |= routes.rules_with_parent
+            below = searches_by_field(routes, fields)
+        for name, item in fields.items():
+            masked[name] = self.mask_value(item, below.get(name, ()), (*path, name), rule)
+        return masked
 
     def _mask_embedded_or_keep(
-        self, value: Any, searches: list[RulePathSearch], path: FieldPath, keep: MaskRule | None
+        self, value: Any, searches: Searches, path: FieldPath, keep: MaskRule | None
     ) -> Any:
         """Handle a single value that no rule masks.
 
         JSON inside a string is masked too. Raises MaskingError if the value may hide a rule's field
         in another form.
         """
-        written = [search for search in searches if search.match_kind is MatchKind.AS_WRITTEN]
         if looks_like_json(value):
+            written = as_written(searches)
             try:
                 inner = json_text.parse(value)
             except ValueError:
@@ -195,8 +193,9 @@ class FieldMasker:
                 if written or new != inner or (searches and _repeats_a_name(value)):
                     return json_text.serialize(new)
                 return value
-        is_empty = value is None or value == "" or isinstance(value, bool)
-        if not is_empty:
+        if isinstance(value, bool):
+            return value
+        if searches and value not in (None, ""):
             for search in searches:
                 is_inside = isinstance(value, str) and text_has_field(search, value)
                 is_expected = search.is_named and search.match_kind is not MatchKind.ELSEWHERE
@@ -207,17 +206,24 @@ class FieldMasker:
                     hint = f'a rule for {name}, such as "text", or "keep" if it does not'
                     raise MaskingError(f"{name} is a {kind} that {risk}", hint)
         # A rule that keeps the whole key or value has not decided about its single fields.
-        if self._lists_fields and not isinstance(value, bool) and not (keep and keep.path[1:]):
+        if self._lists_fields and not (keep and keep.path[1:]):
             self.note_unmasked(path, value)
         return value
 
 
-def _keeps_names(rule: MaskRule | None, searches: list[RulePathSearch]) -> bool:
+def _refuse_opaque_any(searches: Searches, path: FieldPath) -> None:
+    for search in searches:
+        if search.match_kind is not MatchKind.ELSEWHERE and not search.rule.keeps_value:
+            why = f"{search.rule} leads into an Any whose type the schema does not import"
+            raise MaskingError(why, f'the rule "null" for {path_text(path)}')
+
+
+def _keeps_names(rule: MaskRule | None, searches: Searches) -> bool:
     """Whether the user has decided to keep an object, or all of its entries. A rule that keeps the
     whole key or value does not count."""
     if rule and rule.keeps_value and rule.path[1:]:
         return True
-    return any(search.rule.keeps_value and search.rest == ("*",) for search in searches)
+    return bool(searches) and ("*",) in [each.rest for each in searches if each.rule.keeps_value]
 
 
 def _repeats_a_name(text: str) -> bool:

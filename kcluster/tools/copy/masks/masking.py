@@ -21,6 +21,7 @@ from kcluster.errors import UsageError
 from kcluster.registry.client import RegistryClient, RegistryRefused
 from kcluster.registry.formats.schema import InvalidSchema
 from kcluster.registry.values import ValueDecoder
+from kcluster.tools.copy.masks.field_search import Searches
 from kcluster.tools.copy.masks.fields import FieldMasker
 from kcluster.tools.copy.masks.pseudonyms import Pseudonymizer, read_secret
 from kcluster.tools.copy.masks.records import RecordMasker, initial_searches
@@ -50,6 +51,8 @@ NAMED_MAX: Final = 12
 
 NO_STRICT: Final = "--no-strict, which makes this a warning"
 """The hint for a refused `MaskWarning` that has none of its own."""
+
+_EMAIL_WITH_DIGIT: Final = re.compile(r"[^@\s]*\d[^@\s]*@\S+")
 
 
 class MaskWarning(NamedTuple):
@@ -95,6 +98,7 @@ class _RuleUsage:
 class _TopicMaskState:
     name: str
     uses: dict[MaskRule, _RuleUsage]
+    searches: dict[str, Searches]
     is_tried: bool = False
     """Whether the rules were tried on a record or on a schema."""
     has_output: bool = False
@@ -134,11 +138,14 @@ class TopicMasker:
         self._found_rules: set[MaskRule] = set()
         """The rules that have found their field in any topic."""
 
-    def mask_function(self, name: str) -> Callable[[Record], Record] | None:
+    def mask_function(
+        self, name: str, *, samples: bool = False
+    ) -> Callable[[Record], Record] | None:
         """Return the function that masks a record of this topic, or None if the topic has no rule.
-        That function raises UsageError if it cannot mask a record."""
+        That function raises UsageError if it cannot mask a record. With `samples`, it also collects
+        warnings from each record, as `dry_run_on_record` does."""
         topic = self._topic_state(name)
-        return (lambda record: self._mask_record(topic, record)) if topic.uses else None
+        return (lambda record: self._mask_record(topic, record, samples)) if topic.uses else None
 
     def rules_fingerprint(self, name: str) -> str:
         """Return a string that changes with the topic's rules and the secret, and reveals
@@ -162,7 +169,7 @@ class TopicMasker:
             # If a field has several rules with the same spelling, the last one counts.
             rules = {rule.spelling: rule for rule in self._rules if fnmatchcase(name, rule.topics)}
             uses = {rule: _RuleUsage() for rule in rules.values()}
-            self._topics[name] = _TopicMaskState(name, uses)
+            self._topics[name] = _TopicMaskState(name, uses, initial_searches(uses))
         return self._topics[name]
 
     # --- the plan
@@ -173,7 +180,7 @@ class TopicMasker:
         topic = self._topic_state(name)
         masker = RecordMasker(self._pseudonyms, self._values, lists_fields=True)
         try:
-            masker.mask_record(record, list(topic.uses), name)
+            masker.mask_record(record, topic.searches, name)
         except UsageError as error:
             repeats = []
             if not topic.warnings:
@@ -181,14 +188,12 @@ class TopicMasker:
                 topic.warnings[MaskWarning(name, text, error.hint)] = None
         else:
             repeats = list(find_repeats(masker))
-        self._track_rule_matches(topic, masker, is_sample=True)
+        _track_unmasked_fields(topic, masker)
+        self._track_rule_matches(topic, masker)
         for repeat in repeats:
             if len(topic.warnings) < NAMED_MAX or not topic.has_mistake:
                 topic.warnings[MaskWarning(name, repeat.text, repeat.hint, is_mistake=True)] = None
-        for value, rule in masker.replaced.items():
-            if rule.kind == "digits" and re.fullmatch(r"[^@\s]*\d[^@\s]*@\S+", value):
-                text = f"{rule} keeps the letters of email addresses in the sample"
-                topic.warnings[MaskWarning(name, text, '"email" or "text" in its place')] = None
+        _warn_about_kept_letters(topic, masker)
 
     def unmasked_duplicates_warning(self, name: str) -> str:
         """Return a sentence about unmasked fields of a topic that may repeat masked data, or "" if
@@ -279,18 +284,18 @@ class TopicMasker:
                 elif topic.is_tried and rule not in self._found_rules:
                     yield topic.name, f"{rule} has matched nothing"
 
-    def _mask_record(self, topic: _TopicMaskState, record: Record) -> Record:
+    def _mask_record(self, topic: _TopicMaskState, record: Record, is_sample: bool) -> Record:
         unproven = [
             rule for rule in topic.uses if not (rule.keeps_value or rule in self._found_rules)
         ]
-        lists_fields = topic.lists_fields or bool(unproven)
+        lists_fields = is_sample or topic.lists_fields or bool(unproven)
         masker = RecordMasker(self._pseudonyms, self._values, lists_fields=lists_fields)
-        masked = masker.mask_record(record, list(topic.uses), topic.name)
-        needs_search = may_repeat(masked, masker.replaced)
+        masked = masker.mask_record(record, topic.searches, topic.name)
+        needs_search = is_sample or may_repeat(masked, masker.replaced)
         if needs_search and not lists_fields:
             topic.lists_fields = True
-            return self._mask_record(topic, record)
-        self._track_rule_matches(topic, masker, is_sample=False)
+            return self._mask_record(topic, record, is_sample)
+        self._track_rule_matches(topic, masker)
         what = f"the record at offset {record.offset} of {topic.name} cannot be masked"
         if masker.schema_ids:
             for warning in topic.warnings:
@@ -309,21 +314,18 @@ class TopicMasker:
         for rule, path in masker.elsewhere.items():
             use = topic.uses[rule]
             use.elsewhere_in_output = use.elsewhere_in_output or path
+        if is_sample:
+            _track_unmasked_fields(topic, masker)
+            _warn_about_kept_letters(topic, masker)
         return masked
 
-    def _track_rule_matches(
-        self, topic: _TopicMaskState, masker: FieldMasker, *, is_sample: bool
-    ) -> None:
+    def _track_rule_matches(self, topic: _TopicMaskState, masker: FieldMasker) -> None:
         topic.is_tried = True
         self._found_rules |= masker.found_rules
         for rule, use in topic.uses.items():
             use.is_found |= rule in masker.found_rules
             use.has_parent |= rule in masker.rules_with_parent
             use.elsewhere = use.elsewhere or masker.elsewhere.get(rule)
-            if is_sample and rule not in masker.found_rules and rule not in masker.elsewhere:
-                use.instead.add(masker.clear)
-        if is_sample:
-            topic.duplicates.add(_unmasked_duplicate_fields(masker))
         for part, id in masker.schema_ids.items():
             if (part, id) not in topic.schema_ids:
                 self._dry_run_on_schemas(topic, part, id)
@@ -334,7 +336,7 @@ class TopicMasker:
         """Apply the masking rules to the fields of each schema version, to find rules that match
         nothing and fields that were renamed. This uses the subjects that have the schema `id`, or
         else the topic's own subject."""
-        searches = initial_searches(part, list(topic.uses))
+        searches = topic.searches[part]
         topic_subject = f"{topic.name}-{part}"
         if self._registry is None or not any(search.rest for search in searches):
             return
@@ -353,7 +355,7 @@ class TopicMasker:
         self, topic: _TopicMaskState, part: str, versions: Iterator[VersionFields]
     ) -> None:
         version_maskers = []
-        searches = initial_searches(part, list(topic.uses))
+        searches = topic.searches[part]
         for version in versions:
             topic.schema_ids.add((part, version.id))
             if version.flaw:
@@ -363,7 +365,8 @@ class TopicMasker:
                 continue
             masker = FieldMasker(self._pseudonyms, lists_fields=True)
             masker.mask_value(version.skeleton_value((part,)), searches, (part,))
-            self._track_rule_matches(topic, masker, is_sample=True)
+            _track_unmasked_fields(topic, masker)
+            self._track_rule_matches(topic, masker)
             version_maskers.append((version, masker))
         for rule, text, new in find_renamed_fields(version_maskers):
             warning = MaskWarning(topic.name, text, _suggest_rule(new, rule), is_mistake=True)
@@ -377,15 +380,30 @@ def _covers(outer: MaskRule, rule: MaskRule) -> bool:
     return is_on_path and len(outer.path) <= len(rule.path)
 
 
-def _unmasked_duplicate_fields(masker: FieldMasker) -> list[FieldPath]:
+def _track_unmasked_fields(topic: _TopicMaskState, masker: FieldMasker) -> None:
+    """Note the fields without a rule that a rule may have been meant for, and those that have the
+    name or the value of a masked field."""
+    for rule, use in topic.uses.items():
+        if rule not in masker.found_rules and rule not in masker.elsewhere:
+            use.instead.add(masker.clear)
     names = {rule.path[-1] for rule in masker.masked.values()}
-    values = {text for text in masker.replaced if is_uncommon(text) and not is_distinctive(text)}
-    # In the key and in a header, such a value is refused.
     same_value = [
-        path for path, text in masker.clear_texts if text in values and path[0] == "value"
+        path
+        for path, text in masker.clear_texts
+        if text in masker.replaced
+        and path[0] == "value"  # In the key and in a header, such a value is refused.
+        and is_uncommon(text)
+        and not is_distinctive(text)
     ]
     same_name = [path for path in masker.clear if normalize_name(path[-1]) in names and path[1:]]
-    return same_value + same_name
+    topic.duplicates.add(same_value + same_name)
+
+
+def _warn_about_kept_letters(topic: _TopicMaskState, masker: FieldMasker) -> None:
+    for value, rule in masker.replaced.items():
+        if rule.kind == "digits" and _EMAIL_WITH_DIGIT.fullmatch(value):
+            text = f"{rule} keeps the letters of email addresses in the sample"
+            topic.warnings[MaskWarning(topic.name, text, '"email" or "text" in its place')] = None
 
 
 def _unreadable_schema_warning(topic: str, what: str, why: str) -> MaskWarning:

@@ -7,7 +7,7 @@ decoder has skipped reaches the target. Errors never quote a value of a record.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from kcluster.errors import UsageError
 from kcluster.registry.formats import json_text
@@ -24,8 +24,9 @@ from kcluster.registry.values import (
 from kcluster.tools.copy.masks.field_search import (
     MatchKind,
     RulePathSearch,
+    Searches,
+    find_routes,
     looks_like_json,
-    searches_for_field,
 )
 from kcluster.tools.copy.masks.fields import FieldMasker, MaskingError
 from kcluster.tools.copy.masks.pseudonyms import Pseudonymizer
@@ -33,10 +34,12 @@ from kcluster.tools.copy.masks.rules import INTEGER, FieldPath, MaskRule, path_t
 from kcluster.wire.records.batches import Header, Record
 
 
-def initial_searches(part: str, rules: Sequence[MaskRule]) -> list[RulePathSearch]:
-    """Return a field search for each rule that is about this part of a record: key, value or
-    header."""
-    return [RulePathSearch(rule, rule.path[1:]) for rule in rules if rule.path[0] == part]
+def initial_searches(rules: Collection[MaskRule]) -> dict[str, Searches]:
+    """Return a field search for each rule, by the part of a record that the rule is about."""
+    return {
+        part: tuple(RulePathSearch(rule, rule.path[1:]) for rule in rules if rule.path[0] == part)
+        for part in ("key", "value", "header")
+    }
 
 
 def binary_integer(content: bytes | None) -> str:
@@ -57,12 +60,11 @@ class RecordMasker(FieldMasker):
         self.clear_integers: list[tuple[FieldPath, str]] = []
         """The key and the headers without a rule that may be binary integers, with the numbers."""
 
-    def mask_record(self, record: Record, rules: Sequence[MaskRule], topic: str) -> Record:
-        """Return the masked record. Raises UsageError, which names its offset."""
+    def mask_record(self, record: Record, searches: Mapping[str, Searches], topic: str) -> Record:
+        """Return the masked record. `searches` is the result of `initial_searches`. Raises
+        UsageError, which names the record's offset."""
 
-        def mask_or_raise(
-            content: bytes | None, searches: list[RulePathSearch], *place: str
-        ) -> bytes | None:
+        def mask_or_raise(content: bytes | None, searches: Searches, *place: str) -> bytes | None:
             try:
                 return self._mask_part(content, searches, place, record.headers)
             except MaskingError as error:
@@ -74,45 +76,42 @@ class RecordMasker(FieldMasker):
 
         headers = []
         header_values = dict(record.headers)
-        searches = initial_searches("header", rules)
+        by_header = find_routes(searches["header"], header_values).by_field if header_values else {}
         for name, content in record.headers:
             names_schema = name in (KEY_HEADER, VALUE_HEADER)
-            header_searches = (
-                [] if names_schema else searches_for_field(searches, name, header_values)
-            )
+            header_searches = () if names_schema else by_header.get(name, ())
             # The header `user` has nothing to do with a rule for the header `user.id`.
-            header_searches = [
+            header_searches = tuple(
                 search
                 for search in header_searches
                 if search.match_kind is MatchKind.AS_WRITTEN or not search.rest
-            ]
+            )
             headers.append((name, mask_or_raise(content, header_searches, "header", name)))
-        key = mask_or_raise(record.key, initial_searches("key", rules), "key")
-        value = mask_or_raise(record.value, initial_searches("value", rules), "value")
+        key = mask_or_raise(record.key, searches["key"], "key")
+        value = mask_or_raise(record.value, searches["value"], "value")
         return Record(value, key, headers or (), record.timestamp, record.offset)
 
-    def list_unmasked_part(self, path: FieldPath) -> FieldMasker | None:
-        """Return a masker that has listed the fields of a key or value that has no rule at all.
-        Return None for any other path, and if the part cannot be decoded."""
-        if path not in self._unmasked_parts:
-            return None
-        content, headers = self._unmasked_parts[path]
-        lister = FieldMasker(self._pseudonyms, lists_fields=True)
-        try:
-            decoded = self._decode_with_schema(content, headers, path == ("key",))
-            lister.mask_value(decoded.value if decoded else json_text.parse(content), [], path)
-        except (MaskingError, ValueError, RecursionError):
-            return None
-        return lister if lister.clear_texts or lister.clear_names else None
+    def list_unmasked_parts(self) -> dict[FieldPath, FieldMasker]:
+        """For the key and the value, if they have no rule at all and can be decoded, return a
+        masker that has listed their fields."""
+        listers = {}
+        for path, (content, headers) in self._unmasked_parts.items():
+            lister = FieldMasker(self._pseudonyms, lists_fields=True)
+            with contextlib.suppress(MaskingError, ValueError, RecursionError):
+                decoded = self._decode_with_schema(content, headers, path == ("key",))
+                lister.mask_value(decoded.value if decoded else json_text.parse(content), (), path)
+                if lister.clear_texts or any(names for _, names in lister.clear_names):
+                    listers[path] = lister
+        return listers
 
     def _mask_part(
         self,
         content: bytes | None,
-        searches: list[RulePathSearch],
+        searches: Searches,
         path: FieldPath,
         headers: Sequence[Header],
     ) -> bytes | None:
-        rule = self.match_rule(searches, path)
+        match = self.match_rule(searches, path)
         if self._lists_fields and not searches:
             self.note_unmasked(path, content and content.decode(errors="replace"))
             if content and len(path) == 1:
@@ -121,7 +120,7 @@ class RecordMasker(FieldMasker):
                 self.clear_integers.append((path, digits))
         if not searches or not content:
             return content
-        whole = rule.rule if rule else None
+        whole = match.winner.rule if match else None
         if whole and whole.kind == "null":
             self.note_replaced(content.decode(errors="replace"), whole)
             return None
@@ -174,9 +173,7 @@ class RecordMasker(FieldMasker):
         hint = f"--from-registry URL, or {hint}" if is_key else "--from-registry URL"
         raise MaskingError("it seems to name a schema, and the source has no registry", hint)
 
-    def _mask_and_encode(
-        self, decoded: DecodedValue, searches: list[RulePathSearch], path: FieldPath
-    ) -> bytes:
+    def _mask_and_encode(self, decoded: DecodedValue, searches: Searches, path: FieldPath) -> bytes:
         def fits(value: object) -> bool:
             try:
                 decoded.encode_replacement(value)

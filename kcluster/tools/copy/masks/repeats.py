@@ -60,19 +60,31 @@ def may_repeat(masked: Record, replaced: Mapping[str, MaskRule]) -> bool:
 
 def _may_contain(parts: list[bytes | None], texts: Iterable[str]) -> bool:
     data = b"\n".join(filter(None, parts))
-    if not data or not (needles := [text.casefold() for text in texts]):
+    if not data or not (needles := list(texts)):
         return False
     # An escape of JSON can hide a text, and the binary encoding of a schema can hide a number.
     if b"\\" in data or (b"\0" in data and any(map(str.isdecimal, needles))):
         return True
-    readings = _readings(data.decode(errors="replace"))
-    return any(needle in reading for reading in readings for needle in needles)
+    return _contains(data.decode(errors="replace"), needles)
+
+
+def _contains(outer: str, texts: Iterable[str]) -> bool:
+    readings = _readings(outer)
+    return any(needle in reading for needle in map(str.casefold, texts) for reading in readings)
 
 
 def find_repeats(masker: RecordMasker) -> Iterator[Repeat]:
     """Yield the repeats in the record that `masker` has masked with `lists_fields`."""
     replaced = {text: rule for text, rule in masker.replaced.items() if is_uncommon(text)}
     if not replaced:
+        return
+    parts = masker.list_unmasked_parts()
+    # One search in all clear data spares most records a search in each field.
+    clear_data = [number for _, number in masker.clear_integers]
+    for lister in (masker, *parts.values()):
+        clear_data += [text for _, text in lister.clear_texts]
+        clear_data += ["\n".join(names) for _, names in lister.clear_names]
+    if not _contains("\n".join(clear_data), replaced):
         return
     equal = {text.casefold(): rule for text, rule in replaced.items()}
     inside = {text.casefold(): rule for text, rule in replaced.items() if is_distinctive(text)}
@@ -89,22 +101,23 @@ def find_repeats(masker: RecordMasker) -> Iterator[Repeat]:
     whole_parts = {rule.path for rule in masker.found_rules if not rule.path[1:]}
     # A key or value without any rule is kept as a whole, since a rule for a field would have it
     # written anew. So each entry begins with the place to keep.
-    names: list[tuple[FieldPath | None, FieldPath, str]] = []
-    names += [(None, *entry) for entry in masker.clear_names]
+    objects: list[tuple[FieldPath | None, FieldPath, Iterable[str]]] = []
+    objects += [(None, *entry) for entry in masker.clear_names]
     fields: list[tuple[FieldPath, FieldPath, str]] = []
     for path, clear_text in masker.clear_texts:
-        if part := masker.list_unmasked_part(path):
-            names += [(path, *entry) for entry in part.clear_names]
+        if part := parts.get(path):
+            objects += [(path, *entry) for entry in part.clear_names]
             fields += [(path, *entry) for entry in part.clear_texts]
         else:
             fields.append((path, path, clear_text))
 
     # Nothing else is reported inside these maps, because a path could quote the masked value.
     maps: list[FieldPath] = []
-    for kept_part, path, name in names:
-        if not _is_within(path, maps) and (rule := repeated_rule(name, may_equal=False)):
-            maps.append(path)
-            yield _map_key_repeat(path, rule, kept_part)
+    for kept_part, path, names in objects:
+        for name in names:
+            if not _is_within(path, maps) and (rule := repeated_rule(name, may_equal=False)):
+                maps.append(path)
+                yield _map_key_repeat(path, rule, kept_part)
     for kept_path, path, text in fields:
         rule = repeated_rule(text, may_equal=path[0] != "value")
         if rule and not _is_within(path, maps):

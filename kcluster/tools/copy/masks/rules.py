@@ -39,13 +39,11 @@ class MaskRule:
     kind: str
     path: FieldPath = field(init=False)
     """The path as `normalize_name` spells it."""
+    keeps_value: bool = field(init=False)
 
     def __post_init__(self) -> None:
         self.path = tuple(map(normalize_name, self.spelling))
-
-    @property
-    def keeps_value(self) -> bool:
-        return self.kind == "keep"
+        self.keeps_value = self.kind == "keep"
 
     def __str__(self) -> str:
         return f'{path_text(self.spelling)} = "{printable(self.kind)}"'
