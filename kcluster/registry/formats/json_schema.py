@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Iterator, Mapping
+from typing import Any
 
 from kcluster.registry.formats import json_text
 from kcluster.registry.formats.json_compatibility import incompatibilities
@@ -75,9 +76,13 @@ class JsonSchema(Schema):
             text = json_text.serialize(value)
         except ValueError as error:
             raise InvalidValue(f"the value is not JSON: {error}") from None
-        # The registry encodes nothing, and so it saves the 8 MiB of the library that validates.
-        import_format_module(self.type, "json_validation").validate(self._graph, text)
+        self._validator.validate(text)
         return text.encode()
+
+    @functools.cached_property
+    def _validator(self) -> Any:
+        # The registry encodes nothing, and so it saves the memory of the library that validates.
+        return import_format_module(self.type, "json_validation").Validator(self._graph)
 
     def fields(self) -> Iterator[SchemaField]:
         return _schema_fields(self._graph.root)

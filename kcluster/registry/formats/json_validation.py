@@ -1,4 +1,4 @@
-"""Validates a value against a JSON Schema, with the library `jsonschema`."""
+"""Validates values against a JSON Schema, with the library `jsonschema`."""
 
 from __future__ import annotations
 
@@ -7,6 +7,8 @@ import itertools
 import re
 import sys
 from collections.abc import Iterator
+from contextvars import ContextVar
+from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any, Final
 
@@ -25,33 +27,68 @@ _FRAMES_SPARE: Final = 350
 """The stack that the deepest schema without `$ref` needs."""
 
 
-def validate(graph: SchemaGraph, text: str) -> None:
-    """Raises InvalidValue if the JSON in `text` does not fit the schema."""
-    followed = itertools.count()
+@dataclass(slots=True)
+class _RefCount:
+    most: int
+    followed: int = 0
 
-    def follow_ref(validator: Any, address: str, value: object, _: object) -> Iterator[Any]:
-        if next(followed) > REFS_MIN + len(text):
-            raise InvalidValue(f"the validation was given up after {REFS_MIN + len(text):,} $ref")
+
+_ref_count: Final = ContextVar[_RefCount]("ref_count")
+"""The count of the validation that this thread is running."""
+
+
+class Validator:
+    """Validates any number of values against one schema. Several threads may use it."""
+
+    def __init__(self, graph: SchemaGraph) -> None:
+        self._targets = graph.targets
+        keywords = {
+            "$ref": self._follow_ref,
+            "pattern": _validate_pattern,
+            "multipleOf": _validate_multiple_of,
+            "not": _validate_not,
+        }
+        validator_class = validators.extend(Draft202012Validator, keywords)
+        _keep_subschema_validators(validator_class)
+        registry: Any = Registry(retrieve=lambda uri: Resource.opaque(graph.targets[uri]))  # type: ignore[call-arg]
+        self._root = validator_class(graph.root, registry=registry)
+
+    def validate(self, text: str) -> None:
+        """Raise InvalidValue if the JSON in `text` does not fit the schema."""
+        _ref_count.set(_RefCount(most=REFS_MIN + len(text)))
+        try:
+            errors = self._root.iter_errors(json_text.parse(text, _parse_number))
+            error = best_match(itertools.islice(errors, 10))
+        except re.error as problem:
+            raise InvalidValue(f"a pattern of the schema cannot be evaluated: {problem}") from None
+        if error is not None:
+            where = f"at {json_pointer(*error.absolute_path)}, " if error.absolute_path else ""
+            raise InvalidValue(f"the value does not fit the schema: {where}{error.message:.300}")
+
+    def _follow_ref(self, validator: Any, address: str, value: object, _: object) -> Iterator[Any]:
+        count = _ref_count.get()
+        if count.followed > count.most:
+            raise InvalidValue(f"the validation was given up after {count.most:,} $ref")
+        count.followed += 1
         if _stack_depth() > sys.getrecursionlimit() - _FRAMES_SPARE:
             raise InvalidValue("the validation was given up: too many $ref lead into each other")
-        return validator.descend(value, graph.targets[address])  # type: ignore[no-any-return]
+        return validator.descend(value, self._targets[address])  # type: ignore[no-any-return]
 
-    keywords = {
-        "$ref": follow_ref,
-        "pattern": _validate_pattern,
-        "multipleOf": _validate_multiple_of,
-        "not": _validate_not,
-    }
-    registry: Any = Registry(retrieve=lambda uri: Resource.opaque(graph.targets[uri]))  # type: ignore[call-arg]
-    validator = validators.extend(Draft202012Validator, keywords)(graph.root, registry=registry)
-    try:
-        errors = validator.iter_errors(json_text.parse(text, _parse_number))
-        error = best_match(itertools.islice(errors, 10))
-    except re.error as problem:
-        raise InvalidValue(f"a pattern of the schema cannot be evaluated: {problem}") from None
-    if error is not None:
-        where = f"at {json_pointer(*error.absolute_path)}, " if error.absolute_path else ""
-        raise InvalidValue(f"the value does not fit the schema: {where}{error.message:.300}")
+
+def _keep_subschema_validators(validator_class: Any) -> None:
+    """Make `evolve` of this class build only one validator for each subschema.
+
+    The library calls `evolve` for each part of each value, which takes 30% of the time. Apart
+    from the subschema, it only passes the scope for `$ref`, and a graph has only one scope."""
+    evolve = validator_class.evolve
+    by_schema_id: dict[int, Any] = {}  # A validator holds its schema, so no id is used again.
+
+    def evolve_once(validator: Any, *, schema: object, **scope: object) -> Any:
+        if id(schema) not in by_schema_id:
+            by_schema_id[id(schema)] = evolve(validator, schema=schema, **scope)
+        return by_schema_id[id(schema)]
+
+    validator_class.evolve = evolve_once
 
 
 def _parse_number(text: str) -> int | Decimal:

@@ -286,6 +286,24 @@ def test_a_validation_without_end_is_given_up(source: Any, monkeypatch: Any) -> 
         schema(source).encode(1)
 
 
+def test_each_value_may_follow_as_many_refs_as_the_first(monkeypatch: Any) -> None:
+    monkeypatch.setattr("kcluster.registry.formats.json_validation.REFS_MIN", 10)
+    parsed = schema({"definitions": {"a": WHOLE}, "items": to("a")})
+    for _ in range(20):
+        assert parsed.encode([1, 2]) == b"[1,2]"
+        with pytest.raises(InvalidValue, match="at /1, 'x' is not of type"):
+            parsed.encode([1, "x"])
+
+
+def test_a_second_value_needs_no_new_validator(monkeypatch: Any) -> None:
+    parsed = schema(tree(TEXT))
+    value = {"children": [{"leaf": ""}]}
+    first = parsed.encode(value)
+    monkeypatch.setattr("jsonschema.validators.validator_for", None)
+    monkeypatch.setattr("jsonschema.validators.extend", None)
+    assert parsed.encode(value) == first
+
+
 def test_only_encoding_imports_the_library() -> None:
     program = (
         "import sys; from kcluster.registry.formats.json_schema import JsonSchema\n"
