@@ -8,7 +8,7 @@ import os
 from collections.abc import Callable, Collection, Mapping
 from decimal import Decimal
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
@@ -18,11 +18,18 @@ from kcluster.errors import InvalidInput
 from kcluster.registry import values
 from kcluster.registry.client import RegistryClient, SchemaEntry
 from kcluster.registry.find_version import find_version
+from kcluster.registry.formats.cache import LruCache
 from kcluster.registry.formats.schema import InvalidValue, Schema, SchemaType
 from kcluster.text_formats.record_json import format_json_line
 
 if TYPE_CHECKING:
     from kcluster.text_formats.jsonl import InputRecord, Parse
+
+CACHE_BYTES_MAX: Final = 32 << 20
+"""How much memory a process uses for the results of `CachingEncoder`."""
+
+CACHE_ENTRY_BYTES: Final = 300
+"""The memory that an entry needs beside its input and its result."""
 
 
 class RecordFormatter:
@@ -95,18 +102,24 @@ def record_encoder(
     topic: str,
     schemas: Mapping[str, tuple[str | None, str | None]],
     note: Callable[[str], None],
+    *,
+    is_cached: bool = False,
 ) -> Callable[[InputRecord], InputRecord]:
     """A function that encodes a record. `schemas` has the schema and the message type for "key" and
-    for "value". `note` is called for each file that is registered as a new version."""
+    for "value". `note` is called for each file that is registered as a new version.
+    `is_cached` is for records that the process will encode again."""
     for part, (name, message) in schemas.items():
         if not name and (name, message) != (None, None):
             option = "--key-schema" if part == "key" else "--schema"
             raise InvalidInput(f"{option} needs a subject or a file")
+    encoder_class = CachingEncoder if is_cached else SchemaEncoder
     encoders = []
     for part, (name, message) in schemas.items():
         if name:
             entry = _fetch_or_register_schema(client, name, f"{topic}-{part}", note)
-            encoders.append(_make_encoder(client, entry, part, name, message or ""))
+            _check_message_type(entry, message)
+            schema, _ = client.parse_with_references(entry)
+            encoders.append(encoder_class(schema, entry.id or 0, part, name, message or ""))
 
     def encode_record(record: InputRecord) -> InputRecord:
         for encoder in encoders:
@@ -121,11 +134,11 @@ def topic_encoder(
 ) -> Callable[[InputRecord], InputRecord]:
     """Return a function that encodes the key of a record if the registry has the subject TOPIC-key,
     and its value if it has TOPIC-value. `registered_subjects` has the registry's subjects, if the
-    caller has fetched them already."""
+    caller has fetched them already. The results are cached, as `CachingEncoder` describes."""
     subjects = {part: f"{topic}-{part}" for part in ("key", "value")}
     registered_subjects = client.subjects() if registered_subjects is None else registered_subjects
     schemas = {part: (name, None) for part, name in subjects.items() if name in registered_subjects}
-    encode = record_encoder(client, topic, schemas, lambda note: None)
+    encode = record_encoder(client, topic, schemas, lambda note: None, is_cached=True)
 
     def check_and_encode(record: InputRecord) -> InputRecord:
         for part, decoded in (("key", record.key_decoded), ("value", record.decoded)):
@@ -160,13 +173,10 @@ def _fetch_or_register_schema(
     return find_version(client, name, version)
 
 
-def _make_encoder(
-    client: RegistryClient, entry: SchemaEntry, part: str, name: str, message: str
-) -> SchemaEncoder:
+def _check_message_type(entry: SchemaEntry, message: str | None) -> None:
     if message and entry.type is not SchemaType.PROTOBUF:
         why = f"only Protobuf has message types, and the type of {entry.subject} is {entry.type}"
         raise InvalidInput(f"there is no message type {message}", why)
-    return SchemaEncoder(client.parse_with_references(entry)[0], entry.id or 0, part, name, message)
 
 
 class SchemaEncoder:
@@ -212,3 +222,19 @@ class SchemaEncoder:
             with contextlib.suppress(InvalidValue, UnicodeError):
                 return values.encode(self._schema, self._id, content.decode(), self._message)
         raise InvalidInput(printable(what), printable(why))
+
+
+class CachingEncoder(SchemaEncoder):
+    """An encoder for records that a process writes many times, such as seed records before each
+    test. All instances share their results."""
+
+    _results: Final = LruCache[bytes](CACHE_BYTES_MAX)
+
+    def _encode_content(self, content: bytes, place: str) -> bytes:
+        # The id does not identify the schema, because a registry uses its ids again after a reset.
+        key = self._schema.digest, self._id, self._message, content
+        encoded = self._results.get(key)
+        if encoded is None:
+            encoded = super()._encode_content(content, place)
+            self._results.put(key, encoded, CACHE_ENTRY_BYTES + len(content) + len(encoded))
+        return encoded

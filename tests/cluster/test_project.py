@@ -185,6 +185,25 @@ def test_a_reset_with_a_wrong_file_deletes_nothing(plain: Cluster) -> None:
     assert len(plain.topic("orders").records()) == 3
 
 
+def test_a_reset_encodes_seed_records_again_only_after_a_change(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def reset_and_read(cluster: Cluster) -> list[bytes | None]:
+        cluster.reset()
+        return [record.value for record in cluster.topic("orders").records()]
+
+    describe(ORDERS + '[[schemas]]\npath = "order.avsc"\nsubject = "orders-value"')
+    Path("orders.jsonl").write_text('{"n": 1}')
+    with Cluster(1) as cluster, Cluster.attach(cluster.name, allow_reset=True) as attached:
+        with monkeypatch.context() as patch:
+            patch.setattr("kcluster.registry.values.encode", None)
+            assert reset_and_read(cluster) == reset_and_read(attached) == [b"\0\0\0\0\1\2"]
+        Path("orders.jsonl").write_text('{"n": 2}')
+        assert reset_and_read(attached) == [b"\0\0\0\0\1\4"]
+        Path("order.avsc").write_text(Path("order.avsc").read_text().replace("int", "float"))
+        assert reset_and_read(cluster) == [b"\0\0\0\0\1\0\0\x80\x3f"]
+
+
 def test_options_turn_parts_of_the_file_off(caplog: pytest.LogCaptureFixture) -> None:
     describe('[[schemas]]\npath = "order.avsc"\n[topics.a]')
     with Cluster(1, schema_registry=False) as cluster:

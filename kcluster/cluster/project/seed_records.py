@@ -52,9 +52,9 @@ def check_records(
                 raise UsageError(what, KEY_IS_REQUIRED)
         for part in ("key", "value"):
             if (schema := schemas.get(subject := f"{topic}-{part}")) is not None:
-                from kcluster.registry.record_serde import SchemaEncoder  # noqa: PLC0415 - rare
+                from kcluster.registry.record_serde import CachingEncoder  # noqa: PLC0415 - rare
 
-                encoder = SchemaEncoder(schema, 0, part, subject)
+                encoder = CachingEncoder(schema, 0, part, subject)
                 records = list(map(encoder.encode_record, records))
         most = int(config("max.message.bytes"))
         for record in records:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import abc
 import enum
+import hashlib
 import importlib
 from collections.abc import Callable, Iterable, Mapping
 from types import ModuleType
@@ -58,6 +59,9 @@ class Schema(abc.ABC):
 
     text: str
     """The canonical text, which a registry stores."""
+
+    digest: bytes
+    """A hash of the format, the text and the references from which `parse` has made this schema."""
 
     flaw: str = ""
     """Why a registry refuses to register this schema, although other registries have stored such
@@ -178,4 +182,6 @@ def parse(
     schema = schema_class(schema_type)(text, references)
     if schema.flaw and not is_stored:
         raise InvalidSchema(schema.flaw)
+    source = schema_type, text, [(name, other.digest) for name, other in references.items()]
+    schema.digest = hashlib.sha256(repr(source).encode()).digest()
     return schema

@@ -1,0 +1,36 @@
+"""The cached encoding of records that a process writes many times."""
+
+from __future__ import annotations
+
+import pytest
+
+from kcluster.errors import InvalidInput
+from kcluster.registry.formats.schema import SchemaType, parse
+from kcluster.registry.record_serde import CachingEncoder
+from kcluster.text_formats.jsonl import InputRecord
+
+
+def encode(
+    value: bytes, *, id: int = 1, text: str = '{"$ref": "a.json"}', referenced: str = "true"
+) -> bytes | None:
+    references = {"a.json": parse(SchemaType.JSON, referenced, {})}
+    encoder = CachingEncoder(parse(SchemaType.JSON, text, references), id, "value", "t-value")
+    return encoder.encode_record(InputRecord(7, value)).value
+
+
+def test_another_encoder_for_the_same_schema_returns_the_earlier_result() -> None:
+    assert encode(b"[1]") is encode(b"[1]")
+
+
+def test_another_value_or_schema_id_is_encoded_again() -> None:
+    assert encode(b"[1]") == b"\0\0\0\0\1[1]"
+    assert encode(b"[2]") == b"\0\0\0\0\1[2]"
+    assert encode(b"[1]", id=2) == b"\0\0\0\0\2[1]"
+
+
+def test_a_changed_schema_or_reference_with_the_same_id_validates_again() -> None:
+    encode(b"[1]")
+    with pytest.raises(InvalidInput, match="line 7 does not fit"):
+        encode(b"[1]", text="false")
+    with pytest.raises(InvalidInput, match="line 7 does not fit"):
+        encode(b"[1]", referenced="false")
