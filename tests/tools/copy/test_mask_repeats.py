@@ -8,6 +8,8 @@ import pytest
 
 from kcluster.errors import UsageError
 from kcluster.registry import values
+from kcluster.registry.client import SchemaEntry
+from kcluster.registry.formats.schema import SchemaType
 from kcluster.wire.records.batches import Record
 from tests.support.copy.masking import ANN, Read, masked
 from tests.support.registry.direct import Direct
@@ -115,6 +117,24 @@ def test_a_number_is_found_in_the_binary_encoding_of_a_schema(read: Read) -> Non
     with pytest.raises(UsageError) as caught:
         masked(masks, Record(value, b"4929137465"))
     assert caught.value.why.startswith("value.card has no rule")
+
+
+@pytest.mark.parametrize(
+    ("type_name", "secret", "other"),
+    [("int64", "-12345678", "1"), ("bytes", "YW5uQHByaXZhdGUub3Jn", "dGVh")],
+)
+def test_a_repeat_is_found_although_the_schema_encodes_it_in_another_form(
+    read: Read, type_name: str, secret: str, other: str
+) -> None:
+    registry = Direct()
+    text = f'syntax = "proto3"; message Order {{ {type_name} a = 1; {type_name} b = 2; }}'
+    entry = registry.register("t-value", SchemaEntry(text, SchemaType.PROTOBUF))
+    schema, _ = registry.parse_with_references(entry)
+    masks = read('[t]\nvalue.a = "text"', registry)
+    masked(masks, Record(values.encode(schema, 1, {"a": secret, "b": other})))
+    with pytest.raises(UsageError) as caught:
+        masked(masks, Record(values.encode(schema, 1, {"a": secret, "b": secret})))
+    assert caught.value.why.startswith("value.b has no rule")
 
 
 def test_a_keep_rule_that_unmasks_a_field_changes_the_label(read: Read) -> None:

@@ -291,7 +291,7 @@ class TopicMasker:
         lists_fields = is_sample or topic.lists_fields or bool(unproven)
         masker = RecordMasker(self._pseudonyms, self._values, lists_fields=lists_fields)
         masked = masker.mask_record(record, topic.searches, topic.name)
-        needs_search = is_sample or may_repeat(masked, masker.replaced)
+        needs_search = is_sample or masker.schema_ids or may_repeat(masked, masker.replaced)
         if needs_search and not lists_fields:
             topic.lists_fields = True
             return self._mask_record(topic, record, is_sample)

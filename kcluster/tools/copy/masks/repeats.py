@@ -62,8 +62,8 @@ def _may_contain(parts: list[bytes | None], texts: Iterable[str]) -> bool:
     data = b"\n".join(filter(None, parts))
     if not data or not (needles := list(texts)):
         return False
-    # An escape of JSON can hide a text, and the binary encoding of a schema can hide a number.
-    if b"\\" in data or (b"\0" in data and any(map(str.isdecimal, needles))):
+    # An escape of JSON or a binary encoding can hide any value.
+    if b"\\" in data or b"\0" in data:
         return True
     return _contains(data.decode(errors="replace"), needles)
 
