@@ -460,7 +460,9 @@ def reset(
         " all partitions with a committed offset are reset.",
     ),
     to: str | None = option(
-        "--to POSITION", "New position: earliest, latest, an offset, @2026-01-31T12:00, or @-5m."
+        "--to POSITION",
+        "New position: earliest, latest, an offset, -100 (before the end), @2026-01-31T12:00, or"
+        " @-5m.",
     ),
     shift: int | None = option("--shift N", "Move offsets forward by N records, or back: -100."),
     share: bool = flag("--share", "If the group does not exist, create it as a share group."),

@@ -156,7 +156,7 @@ def test_a_rule_that_the_plan_could_not_check_stops_at_the_first_similar_field(r
 
 def test_the_plan_tells_of_a_record_that_stops_the_copy(read: Read) -> None:
     [warning] = mask_warnings(read('[t]\nvalue.id = "digits"'), ORDER, "no object", "nor this")
-    assert "cannot be masked, so a copy stops there" in warning.text
+    assert "cannot be masked, so masking stops there" in warning.text
 
 
 def test_a_line_of_csv_is_not_called_copied_and_the_hint_masks_it(read: Read) -> None:
@@ -246,7 +246,7 @@ def test_a_table_of_another_run_and_a_topic_without_rules_are_only_doubts(read: 
     masks = read('[order]\nkey = "text"\n[logs]\nvalue = "keep"')
     [table] = masks.unused_rule_table_warnings(["logs", "order", "orders"], ["logs", "orders"])
     [topic] = masks.check_rules(["logs", "orders"])
-    assert (table.text, table.is_mistake) == ("[order] matches no topic of this copy", False)
+    assert (table.text, table.is_mistake) == ("[order] matches no topic of the selection", False)
     assert (topic.topic, topic.is_mistake) == ("orders", False)
     assert masks.plan_lines()[1:] == [
         '  logs: value = "keep", so it is unmasked',

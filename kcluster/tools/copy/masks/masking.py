@@ -184,7 +184,7 @@ class TopicMasker:
         except UsageError as error:
             repeats = []
             if not topic.warnings:
-                text = f"{error.what}, so a copy stops there: {error.why}"
+                text = f"{error.what}, so masking stops there: {error.why}"
                 topic.warnings[MaskWarning(name, text, error.hint)] = None
         else:
             repeats = list(find_repeats(masker))
@@ -220,7 +220,7 @@ class TopicMasker:
     def unused_rule_table_warnings(
         self, in_source: Collection[str], copied: Collection[str]
     ) -> Iterator[MaskWarning]:
-        """Yield a warning for each table of the rule file that matches no topic of this copy."""
+        """Yield a warning for each table of the rule file that matches no selected topic."""
         tables = dict.fromkeys(rule.topics for rule in self._rules)
         free = [name for name in copied if name not in tables]
         for table in tables:
@@ -228,7 +228,7 @@ class TopicMasker:
                 continue
             text = printable(f"[{table}] matches no topic of")
             if any(fnmatchcase(name, table) for name in in_source):
-                yield MaskWarning("masks", f"{text} this copy")
+                yield MaskWarning("masks", f"{text} the selection")
             elif near := nearest_topic(table, free):
                 text += f" the source, and the similar topic {near} has no table"
                 hint = f'["{near}"] in its place, or such a table with value = "keep"'
