@@ -8,15 +8,15 @@ Source: `org.apache.kafka.common.utils.Utils.murmur2`; MurmurHash2 by Austin App
 
 from __future__ import annotations
 
-import functools
 import struct
 from typing import Final
 
 KEYS_KEPT: Final = 16_384
-CACHED_KEY_BYTES: Final = 32
-"""The hashes of this many keys of up to this length are cached, which takes 0.1 us instead of 1 or
-2 us. Short keys are often repeated. Longer ones, such as UUIDs, are mostly unique, and the cache
-would make them a third slower."""
+KEPT_KEY_BYTES: Final = 256
+"""The hashes of this many keys of up to this length are kept, since keys are repeated often."""
+
+_hashes: Final[dict[bytes, int]] = {}
+"""The cache starts anew when it is full, which costs less than the order of `lru_cache`."""
 
 _SEED: Final = 0x9747B28C
 _MULTIPLIER: Final = 0x5BD1E995
@@ -38,10 +38,13 @@ def murmur2(data: bytes) -> int:
     return hash ^ (hash >> 15)
 
 
-_cached_murmur2: Final = functools.lru_cache(maxsize=KEYS_KEPT)(murmur2)
-
-
 def partition_of_key(key: bytes, partitions: int) -> int:
-    hash = _cached_murmur2(key) if len(key) <= CACHED_KEY_BYTES else murmur2(key)
-    # Java's hash is signed, and Java's producer clears the sign bit.
-    return (hash & 0x7FFFFFFF) % partitions
+    hash = _hashes.get(key)
+    if hash is None:
+        # Java's hash is signed, and Java's producer clears the sign bit.
+        hash = murmur2(key) & 0x7FFFFFFF
+        if len(_hashes) >= KEYS_KEPT:
+            _hashes.clear()
+        if len(key) <= KEPT_KEY_BYTES:
+            _hashes[key] = hash
+    return hash % partitions

@@ -6,7 +6,7 @@ import sys
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kcluster.client_core.partitioner import murmur2, partition_of_key
+from kcluster.client_core.partitioner import KEYS_KEPT, murmur2, partition_of_key
 
 
 class Partitions:
@@ -63,4 +63,14 @@ def test_a_large_key_does_not_stay_in_memory() -> None:
     key = bytes(100_000)
     references = sys.getrefcount(key)
     partition_of_key(key, 3)
+    assert sys.getrefcount(key) == references
+
+
+def test_a_key_leaves_the_cache_when_many_others_follow() -> None:
+    key = random.Random(1).randbytes(36)
+    references = sys.getrefcount(key)
+    partition = partition_of_key(key, 12)
+    assert sys.getrefcount(key) > references and partition_of_key(key, 12) == partition
+    for number in range(KEYS_KEPT):
+        partition_of_key(b"other %d" % number, 12)
     assert sys.getrefcount(key) == references

@@ -13,7 +13,7 @@ from concurrent.futures import Future
 
 import msgspec
 
-from kcluster.errors import Unhealthy
+from kcluster.errors import TimedOut, Unhealthy
 from kcluster.tools.trials.program_checks.history import History
 from kcluster.tools.trials.program_checks.options import Line
 from kcluster.tools.trials.program_checks.results import Results
@@ -59,7 +59,7 @@ class EarlyConfirmation:
             offered.early_reference = Future()
         reference = None
         try:
-            with contextlib.suppress(Unhealthy, RunsCancelled):
+            with contextlib.suppress(Unhealthy, TimedOut, RunsCancelled):
                 reference = self._run_reference(offered.lines)
         finally:
             offered.early_reference.set_result(reference)
