@@ -301,7 +301,6 @@ class PartitionStatusCache:
         """The metadata of each partition, in the order of `statuses`."""
         self._settings: dict[str, tuple[int, bool]] = {}
         """The min.insync.replicas of each topic, and whether it allows unclean elections."""
-        """`min.insync.replicas` of each topic."""
         self._caps_min_isr = True
         self._statuses: dict[Key, PartitionStatus] = {}
         self._open: set[Key] = set()

@@ -206,28 +206,30 @@ def find_losses(
             pending = Loss(at_ms=since_ms, source="", leader_epoch=-1, in_sync=in_sync)
             pending.has_lost_power = True
             losses = [*losses, pending]
-        reported = [_report_loss(partition, loss, setting_of) for loss in losses]
+        reported = [_report_loss(partition.tp, loss, setting_of) for loss in losses]
         counts = [it.lost_records.get(topic, {}).get(index, 0) for it in (before, snapshot)]
         if reported and counts[1] > counts[0] and not any(it.is_certain for it in reported):
             reported[0] = replace(reported[0], is_certain=True, records=counts[1] - counts[0])
         yield from reported
+    for tp, loss in timeline.losses.of_deleted_topics:
+        yield _report_loss(tp, loss, setting_of)
 
 
-def _report_loss(partition: PartitionStatus, loss: Loss, setting_of: TopicSetting) -> ReportedLoss:
+def _report_loss(tp: TopicPartition, loss: Loss, setting_of: TopicSetting) -> ReportedLoss:
     reasons = []
     settings = []
     if loss.has_lost_power:
         reasons.append("the replicas that were in sync lost their power")
-        if int(setting_of(partition.topic, "flush.messages")) != 1:
+        if int(setting_of(tp.topic, "flush.messages")) != 1:
             settings.append("flush.messages=1")
     if loss.source == "unclean":
         reasons.append("the new leader was elected uncleanly")
-        if partition.allows_unclean_election:
+        if setting_of(tp.topic, UNCLEAN).lower() == "true":
             settings.append(f"{UNCLEAN}=false")
     offsets = loss.offsets
     return ReportedLoss(
-        topic=partition.topic,
-        partition=partition.partition,
+        topic=tp.topic,
+        partition=tp.partition,
         is_certain=offsets is not None,
         reason=", and ".join(reasons) or "no replica was known to have all of them",
         prevention=" with ".join(settings),

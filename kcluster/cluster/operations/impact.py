@@ -183,7 +183,7 @@ def _describe_limits(
             "only leaders and ISRs were examined, and the injected faults may have done more"
         )
     if any(is_kind(event, TopicDeleted) and event.topic not in own_topics for event in events):
-        limits.append("deleted topics were not examined")
+        limits.append("deleted topics were examined only for certain losses")
     return limits
 
 

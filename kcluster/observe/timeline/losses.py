@@ -76,6 +76,8 @@ class LossTimeline:
         """When the last leader of each partition began."""
         self._damaged: dict[TopicPartition, set[int]] = defaultdict(set)
         """The brokers that have found their log damaged, until they have caught up."""
+        self.of_deleted_topics: deque[tuple[TopicPartition, Loss]] = deque(maxlen=limit)
+        """The losses that were certain when their topic was deleted, as by a test's teardown."""
 
     def apply(self, event: ClusterEvent, trace: e.EventTrace) -> None:
         tp = TopicPartition(event.topic, event.partition)
@@ -108,10 +110,16 @@ class LossTimeline:
             case t.Warned(kind=t.WarningKind.COMMITTED_TRUNCATED):
                 self._note_committed_truncation(event, trace)
             case t.TopicDeleted():
-                tables = self._losses, self._before_power_losses, self._roles, self._damaged
-                for table in (*tables, self._led_ns):
-                    for other in [other for other in table if other.topic == trace.topic]:
-                        del table[other]
+                self._forget_topic(trace.topic)
+
+    def _forget_topic(self, topic: str) -> None:
+        for tp, losses in self._losses.items():
+            if tp.topic == topic:
+                self.of_deleted_topics += [(tp, loss) for loss in losses if loss.offsets]
+        tables = self._losses, self._before_power_losses, self._roles, self._damaged
+        for table in (*tables, self._led_ns):
+            for tp in [tp for tp in table if tp.topic == topic]:
+                del table[tp]
 
     def _begin_loss(self, tp: TopicPartition, event: ClusterEvent, trace: t.Elected) -> None:
         served_ns, in_sync = self._partitions.last_service(tp)

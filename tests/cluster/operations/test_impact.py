@@ -189,7 +189,7 @@ def test_a_topic_counts_from_its_last_creation(run) -> None:
     run.create("orders", [1], topic_id=b"second")
     run.journal.coordinator(2_000, t.TopicCreated("orders", 1, 1))
     lose_only_replica(run, "orders", 3_000, 5_000)
-    assert run.end()[1:] == [f"{RETRIES}; deleted topics were not examined"]
+    assert run.end()[1:] == [f"{RETRIES}; deleted topics were examined only for certain losses"]
     assert [(o.began_ms - NOON_MS, o.duration_ms) for o in run.impact.outages] == [(3_000, 2_000)]
 
 
@@ -239,6 +239,22 @@ def test_a_record_is_lost_only_if_all_replicas_had_it(run, topic, leader_end, re
     run.decide(2_000, topic, 2, [2], source="lossy")
     run.end()
     assert ([loss.records for loss in run.impact.losses], run.impact.verdict) == (records, verdict)
+
+
+@pytest.mark.parametrize(("leader_end", "verdict"), [(100, "ok"), (70, "lost")])
+def test_a_loss_still_counts_after_its_topic_was_deleted(run, leader_end, verdict) -> None:
+    run.create("orders", [1])
+    run.begin()
+    run.journal.lost_power(1_000, 1)
+    run.journal.read_log(1_020, 1, ("orders", 0), range(100))
+    run.decide(1_005, "orders", -1, [], "died")
+    run.decide(2_000, "orders", 1, [1], source="lossy")
+    run.journal.by(2_001, 1, t.BecameLeader("orders", 0, 1, leader_end))
+    run.image.replay(r.TopicDeleted(b"orders".ljust(16)))
+    run.journal.coordinator(3_000, t.TopicDeleted("orders"))
+    run.end()
+    assert run.impact.verdict == verdict
+    assert sum(loss.records for loss in run.impact.losses) == 100 - leader_end
 
 
 @pytest.mark.parametrize(
