@@ -12,6 +12,13 @@ if TYPE_CHECKING:
     import asyncio
 
 
+def is_success(exception: BaseException | None) -> bool:
+    """Whether there is no exception, or only one with which the program reports success."""
+    if isinstance(exception, SystemExit):
+        return exception.code in (0, None)
+    return exception is None
+
+
 def _last_uncaught_exception() -> BaseException | None:
     """Return the exception that has ended the program, a test, or an interactive input."""
     return getattr(sys, "last_value", None)
@@ -100,11 +107,7 @@ class ClientEnding:
 
     @property
     def is_normal(self) -> bool:
-        """Whether there is no exception, or only one with which the program reports success."""
-        exception = self.exception
-        if isinstance(exception, SystemExit):
-            return exception.code in (0, None)
-        return exception is None
+        return is_success(self.exception)
 
     @property
     def is_interrupted(self) -> bool:

@@ -20,6 +20,7 @@ import msgspec
 
 from kcluster.basics.quantities import parse_duration_ms
 from kcluster.basics.wording import pluralize
+from kcluster.client.ending import is_success
 from kcluster.errors import CheckFailed, InvalidInput, KclusterError, NotRunning, Unhealthy
 from kcluster.supervisor_client.cluster_file import lock_holder_pid
 from kcluster.supervisor_client.find import recorded_cluster
@@ -211,8 +212,8 @@ class Chaos:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, error_type: object, *_: object) -> None:
-        if error_type is None:
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        if is_success(error):
             self.end()
         else:  # The error of the block is the reason for too few faults, and must not be hidden.
             self._stop()
@@ -221,7 +222,7 @@ class Chaos:
     async def __aenter__(self) -> Self:
         return self
 
-    async def __aexit__(self, error_type: object, *_: object) -> None:
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         import asyncio  # noqa: PLC0415 - only programs with an event loop need it
 
-        await asyncio.to_thread(self.__exit__, error_type)
+        await asyncio.to_thread(self.__exit__, kind, error, traceback)

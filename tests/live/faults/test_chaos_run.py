@@ -111,6 +111,11 @@ def test_heals_failed_steps_and_the_restart_after_a_fault_do_not_count(
             marks=pytest.mark.long,
         ),
         pytest.param(
+            'run = ["topic create a -p 3 -r 1", "kill-broker 1 --wait recovered --max-outage 1ms"]',
+            "--max-outage 1ms: its check has failed",
+            id="failed check of a step",
+        ),
+        pytest.param(
             'run = "remove-broker 1"',
             "remove-broker 1: broker 1 cannot be removed",
             id="no step succeeds",

@@ -199,6 +199,8 @@ def test_a_scenario_fails_in_python_and_in_junit(cluster: Cluster, tmp_path) -> 
         chaos.wait()
     with pytest.raises(KeyError), chaos:
         raise KeyError
+    with pytest.raises(CheckFailed), chaos:
+        raise SystemExit(0)
     assert (chaos.report["verdict"], chaos.report["failed_steps"]) == ("lost", [])
     junit = ElementTree.fromstring(ok("chaos", "report", "-o", "junit", "-c", cluster.name))
     [failure] = junit.iter("failure")

@@ -167,6 +167,9 @@ def run_scenario(
             report = replace(report, program_warnings=find_hazards(cluster, watch))
         load.publish_verdict(report)
         report = with_impact(report, impact)
+        if steps.failed_checks and report.verdict in ("ok", "untested"):
+            failed = [f"{text}: its check has failed" for text in sorted(steps.failed_checks)]
+            report = replace(report, verdict="incomplete", failed_steps=failed)
         if problem := last_verdict.save_report(report, cluster.name, None):
             on_progress(problem)
     return report

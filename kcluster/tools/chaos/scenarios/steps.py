@@ -122,6 +122,8 @@ class StepRunner:
         self._errors: dict[str, UsageError] = {}
         """The last error of each command that has failed."""
         self._succeeded: set[str] = set()
+        self.failed_checks: set[str] = set()
+        """The commands that have exited with 11. The run's own check may not see their reason."""
         self._without_target: dict[str, list[str]] = {}
         """The words of each `fault` command whose topic or partition did not exist when it ran."""
 
@@ -267,7 +269,8 @@ class StepRunner:
                 if limit_s is not None and time.monotonic() > limit_s:
                     process.kill()
         if process.returncode == EXIT_CHECK_FAILED:
-            return None  # The command has done its work, and the run has a check of its own.
+            self.failed_checks.add(" ".join(words))
+            return None  # The command has done its work.
         return _step_error(refused, process.returncode)
 
     def close(self) -> None:
