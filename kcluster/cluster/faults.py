@@ -135,7 +135,7 @@ class Faults:
         warn: Callable[[str], None] = warn_caller,
     ) -> None:
         """`connect` is called for each request, because each thread needs its own connection.
-        `warn` gets the warning about a broker that had to be killed when its fault was healed."""
+        `warn` gets the warning about a fault that has no effect for now."""
         self._connect = connect
         self._warn = warn
 
@@ -247,8 +247,8 @@ class Faults:
         With `after`, the requests take effect first. `times` is the number of requests that fail,
         beginning with request number `first`. An error for a `topic`, or for one `partition` of it,
         leaves the rest of a request alone. `topic="orders-0"` means that partition, unless a topic
-        has this name. The topic need not exist yet; a partition that it lacks raises
-        InvalidInput."""
+        has this name. The topic need not exist yet; a partition that it lacks causes a
+        UserWarning."""
         from kcluster.wire.code_lookup import api_key, error_code  # noqa: PLC0415 - rarely needed
 
         topic = cast("str", topic)

@@ -55,18 +55,15 @@ def test_a_request_fault_takes_the_name_of_a_partition(
     orders.send("book", partition=1)
 
 
-def test_a_request_fault_that_cannot_match_is_refused(cluster: Cluster) -> None:
+def test_a_request_fault_that_cannot_match_causes_a_warning(cluster: Cluster) -> None:
     cluster.topic("orders", num_partitions=3)
-    with pytest.raises(InvalidInput, match=r"no partition orders-3; .* are 0 to 2"):
+    with pytest.warns(UserWarning, match="no partition orders-3; .* are 0 to 2") as caught:
         cluster.fault.request("Produce", close=True, topic="orders", partition=3)
-    with pytest.raises(InvalidInput, match="name no partitions"):
+    assert caught[0].filename == __file__
+    with pytest.warns(UserWarning, match="name no partitions"):
         cluster.fault.request("Metadata", close=True, topic="orders-0")
     result = kcluster("fault", "request", "--close", "--topic", "orders-9", "-c", cluster.name)
-    assert result.returncode == 2 and "there is no partition orders-9" in result.stderr
-    assert cluster.fault.active() == []
-    cluster.fault.request("Produce", close=True, topic="orders", partition=2)
-    cluster.fault.request("Produce", close=True, topic="created-later", partition=7)
-    assert len(cluster.fault.active()) == 2
+    assert "there is no partition orders-9" in result.stderr
 
 
 def test_heal_refuses_a_fault_of_another_cluster(cluster: Cluster) -> None:

@@ -388,11 +388,12 @@ class CommandHandler:
             self._require_disk_faults_enabled()
             topics = {tp.topic for tp in stored_partitions(supervisor.workdir.directory)}
             fault = msgspec.structs.replace(fault, is_topic=fault.topic in topics)
+        warning = ""
         if isinstance(fault, RequestFault) and fault.topic:
-            fault.check_can_be_triggered(stored_partitions(supervisor.workdir.directory))
+            warning = fault.mismatch_warning(stored_partitions(supervisor.workdir.directory))
         active_fault = supervisor.faults.activate(fault, command.for_ms)
         await supervisor.faults.await_confirmation()
-        return c.Done(fault.process_ids, faults=[active_fault])
+        return c.Done(fault.process_ids, faults=[active_fault], warning=warning)
 
     async def _heal_faults(self, command: c.Heal, how: str = "healed") -> c.Done:
         supervisor = self._supervisor

@@ -88,20 +88,24 @@ class RequestFault(
             return True
         return has_topic_field(APIS[self.api].request_class, with_partitions=True)
 
-    def check_can_be_triggered(self, partitions: Collection[TopicPartition]) -> None:
-        """Raise InvalidInput if the fault is for a partition that an existing topic lacks, or that
-        its API cannot name. `partitions` has the partitions of all topics."""
-        what = "no request would trigger the fault"
+    def mismatch_warning(self, partitions: Collection[TopicPartition]) -> str:
+        """Return a warning if the fault is for a partition that an existing topic lacks, or that
+        its API cannot name, and otherwise "". `partitions` has the partitions of all topics."""
         topics = {tp.topic for tp in partitions}
         is_partition = self.topic not in topics and self.topic in map(str, partitions)
         if is_partition and not self._can_name_partitions:
-            why = f"{self.topic} is a partition, and requests of this API name no partitions"
-            raise InvalidInput(what, why)
+            return (
+                f"no request triggers the fault while there is no topic {self.topic}; "
+                "requests of this API name no partitions"
+            )
         fault = self.resolve_partition(topics)
         numbers = [tp.partition for tp in partitions if tp.topic == fault.topic]
-        if fault.partition is not None and numbers and fault.partition > max(numbers):
-            missing = f"there is no partition {fault.topic}-{fault.partition}"
-            raise InvalidInput(what, f"{missing}; the topic's partitions are 0 to {max(numbers)}")
+        if fault.partition is None or not numbers or fault.partition <= max(numbers):
+            return ""
+        return (
+            f"no request triggers the fault while there is no partition "
+            f"{fault.topic}-{fault.partition}; the topic's partitions are 0 to {max(numbers)}"
+        )
 
     @property
     def target_text(self) -> str:
