@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import copy
 import functools
 import http.client
 import re
@@ -40,6 +41,7 @@ from kcluster.supervisor_client.passwords import registry_token_file
 from kcluster.wire.security import Security
 
 TIMEOUT_S: Final = 30.0
+CHECK_TIMEOUT_S: Final = 1.0
 
 SLOW_S: Final = 5.0
 """If the registry takes this long to fail the client's first request, it counts as down, and the
@@ -189,6 +191,18 @@ class RegistryClient:
 
     def subjects(self) -> list[str]:
         return sorted(self.request_as(list[str], "GET", "/subjects"))
+
+    def is_known_to_have(self, subject: str) -> bool:
+        """Whether the registry confirms at once that it has this subject. This is for a check that
+        must not hold up a write while the registry is down."""
+        hasty = copy.copy(self)
+        hasty.timeout_s = CHECK_TIMEOUT_S
+        hasty.retry_window_s = 0
+        try:
+            hasty.version(subject)
+        except UsageError:
+            return False
+        return True
 
     def versions(self, subject: str) -> list[int]:
         return sorted(self.request_as(list[int], "GET", f"{subject_path(subject)}/versions"))

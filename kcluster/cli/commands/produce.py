@@ -48,10 +48,6 @@ app = typer.Typer()
 TIMEOUT_MS_MAX = 0x7FFFFFFF
 """The longest timeout that Kafka's protocol can express, over 24 days."""
 
-REGISTRY_S = 1.0
-"""How long to wait for the schema registry when records are written without a schema. Its response
-only shows whether the topic has a subject, and without it the records are written."""
-
 
 class InputFormat(enum.StrEnum):
     LINES = "lines"
@@ -277,9 +273,11 @@ def produce(
                 ends = "aborts" if abort else "commits"
                 output.note(f"transaction {transaction}: Ctrl-D {ends} it, Ctrl-C aborts it")
             for block in produce_input.parse_blocks(lines, parse, session.block_records):
-                if checks_subject and any(map(_lacks_schema_id, block)):
+                # Only the first value decides, so that a refusal never stops an import halfway.
+                if checks_subject and (first := next((it for it in block if it.value), None)):
                     checks_subject = False
-                    _check_has_no_subject(topic, cluster, bootstrap, registry)
+                    if not _has_schema_id(first, headers):
+                        _check_has_no_subject(topic, cluster, bootstrap, registry)
                 if block:
                     is_jsonl = input_format is InputFormat.JSONL
                     records = target.prepare_block(block, partition) if is_jsonl else block
@@ -308,11 +306,11 @@ def _key_hint(input_format: InputFormat, *, is_single: bool) -> str:
     return "-k KEY" if is_single else "-K : for lines such as KEY:VALUE, or -k KEY for all records"
 
 
-def _lacks_schema_id(record: InputRecord) -> bool:
-    """Return whether the record has a value, but no schema id in that value or in a header."""
-    if not record.value or record.value[0] == 0:
-        return False
-    return not any(name.endswith(HEADER_ENDING.decode()) for name, _ in record.headers)
+def _has_schema_id(record: InputRecord, common_headers: list[Header]) -> bool:
+    """Return whether the record's value begins with a schema id, or a header has one."""
+    names = [name for name, _ in (*common_headers, *record.headers)]
+    is_in_header = any(name.endswith(HEADER_ENDING.decode()) for name in names)
+    return is_in_header or (record.value or b"").startswith(b"\0")
 
 
 def _check_has_no_subject(topic: str, cluster: str, bootstrap: str | None, url: str | None) -> None:
@@ -321,17 +319,14 @@ def _check_has_no_subject(topic: str, cluster: str, bootstrap: str | None, url: 
     subject = f"{topic}-value"
     try:
         with connection_options.find_registry(cluster, bootstrap, url) or nullcontext() as client:
-            if client is None:
+            if client is None or not client.is_known_to_have(subject):
                 return
-            client.timeout_s = REGISTRY_S
-            client.retry_window_s = 0
-            client.version(subject)
     except UsageError:
         return
     raise InvalidInput(
-        f"topic {topic} has the subject {subject}, but these values have no schema id",
-        "the deserializers of its consumers could not read them",
-        f"--schema {subject} encodes them; --no-schema writes them unchanged",
+        f"topic {topic} has the subject {subject}, but the first value has no schema id",
+        "the deserializers of its consumers could not read it",
+        f"--schema {subject} encodes the values; --no-schema writes them unchanged",
     )
 
 

@@ -60,7 +60,8 @@ class TargetTopic:
     def check_name_is_no_partition(self) -> None:
         """Raise InvalidInput for a name such as `orders-0` if only the topic `orders` exists,
         because other commands take that name for a partition."""
-        if (tp := parse_partition_name(self._name)) is None:
+        tp = parse_partition_name(self._name)
+        if tp is None or str(tp) != self._name:
             return
         with suppress(ApiError), connect_admin(self._brokers, LOOKUP_MS) as admin:
             is_topic = _count_partitions(admin, self._name) > 0

@@ -5,7 +5,6 @@ They use the same client as the commands. Each is shown as the command line that
 
 from __future__ import annotations
 
-import contextlib
 import json
 import re
 import shlex
@@ -403,10 +402,9 @@ def _bypassed_subjects(
     """Yield the subjects of the topic whose schemas the plain key or value would lack."""
     registry = host.view.registry
     for part, text in ("value", value), ("key", key):
-        if registry is not None and text is not None:
-            with contextlib.suppress(UsageError):
-                registry.version(f"{topic}-{part}")
-                yield f"{topic}-{part}"
+        subject = f"{topic}-{part}"
+        if registry is not None and text is not None and registry.is_known_to_have(subject):
+            yield subject
 
 
 def _is_compacted(host: PageHost, topic: str) -> bool:

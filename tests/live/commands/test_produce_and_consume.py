@@ -373,7 +373,7 @@ def test_a_member_without_a_partition_says_so(cluster: LiveCluster, topic: str) 
 
 
 def test_plain_values_for_a_topic_with_a_subject_are_refused(
-    cluster: LiveCluster, topic: str, capfd: pytest.CaptureFixture[str]
+    cluster: LiveCluster, topic: str, capfd: pytest.CaptureFixture[str], tmp_path
 ) -> None:
     def produce(*words: str) -> int:
         at = ("-b", cluster.bootstrap, "--registry", registry.url)
@@ -383,13 +383,18 @@ def test_plain_values_for_a_topic_with_a_subject_are_refused(
         assert produce("before") == 0
         registry.add(f"{topic}-value", "string")
         assert produce("refused") == 2
-        assert f"--schema {topic}-value encodes them; --no-schema" in capfd.readouterr().err
+        assert f"--schema {topic}-value encodes the values; --no-schema" in capfd.readouterr().err
         assert produce("raw", "--no-schema") == 0
         assert produce("encoded", "--schema", f"{topic}-value") == 0
+        assert produce("named", "-H", "__value_schema_id=1") == 0
+        export = tmp_path / "export.jsonl"
+        export.write_text('{"key": "k", "value_base64": "AAAAAAEA"}\n{"key": "k", "value": "bad"}')
+        assert produce("-i", "jsonl", "--file", str(export)) == 0
     assert produce("after") == 0, "a registry that is down does not keep records from being written"
     with Consumer(cluster.bootstrap, topics=topic) as consumer:
         values = [record.value for record in consumer.read_to_end()]
-    assert values == [b"before", b"raw", b"\0\0\0\0\1\x0eencoded", b"after"]
+    assert values[:4] == [b"before", b"raw", b"\0\0\0\0\1\x0eencoded", b"named"]
+    assert values[4:] == [b"\0\0\0\0\1\0", b"bad", b"after"]
 
 
 def test_the_name_of_a_partition_does_not_become_a_topic(cluster: LiveCluster, topic: str) -> None:
@@ -399,6 +404,7 @@ def test_the_name_of_a_partition_does_not_become_a_topic(cluster: LiveCluster, t
     ok("topic", "create", f"{topic}-0", "-c", "live")
     ok("produce", f"{topic}-0", "tea", "-c", "live")
     ok("produce", f"{topic}-2027", "tea", "-c", "live")
+    ok("produce", f"{topic}-00", "tea", "-c", "live")
 
 
 def test_the_spellings_of_other_tools_have_their_effect(cluster: LiveCluster) -> None:
