@@ -223,9 +223,9 @@ def with_project_path(param: Any, text: str, file: Path) -> str:
     if param.metavar == "TOPIC=FILE" and "=" in text:
         topic, _, path = text.partition("=")
         prefix = f"{topic}="
-        if path.startswith(("lines:", "jsonl:")):
-            format_name, _, path = path.partition(":")
-            prefix += f"{format_name}:"
+    if param.metavar == "TOPIC=FILE" and path.startswith(("lines:", "jsonl:")):
+        format_name, _, path = path.partition(":")
+        prefix += f"{format_name}:"
     is_path = (
         param.metavar in ("FILE", "TOPIC=FILE")
         or parameters.parser_of(param).declaration.kind is Path

@@ -159,6 +159,7 @@ def test_a_subdirectory_uses_the_cluster_of_its_project(capsys: Capture) -> None
         ("produce", "schema", "orders-value", "orders-value"),
         ("produce", "schema", "order.avsc", "{}/order.avsc"),
         ("test-app", "input", ["in=a.txt"], "in={}/a.txt"),
+        ("test-app", "input", ["lines:a.txt"], "lines:{}/a.txt"),
     ],
 )
 def test_the_path_of_an_option_is_relative_to_the_projects_file(
