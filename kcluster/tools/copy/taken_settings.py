@@ -31,10 +31,7 @@ def load(target: Admin, topic: str, present: Mapping[str, str]) -> dict[str, str
     metadata = ""
     with _ignoring_denials():
         metadata = _fetch_metadata(target, topic)
-    texts = SettingsOfCopy.parse(metadata)
-    if texts is None:
-        # The checkpoints of kcluster 0.7.0 name no settings, because all followed the source.
-        return dict(present) if OffsetCheckpoints.parse(metadata) else {}
+    texts = SettingsOfCopy.parse(metadata) or ()
     return {name: value for name, value in present.items() if f"{name}={value}" in texts}
 
 

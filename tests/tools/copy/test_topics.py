@@ -283,12 +283,13 @@ def test_the_settings_of_an_interrupted_copy_are_not_taken_for_those_of_the_owne
     assert (copied(source, target), target.own) == ("", {})
 
 
-def test_the_settings_of_a_copy_that_0_7_0_began_follow_the_source() -> None:
+def test_after_a_copy_by_0_7_0_all_settings_count_as_those_of_the_owner() -> None:
     target = Cluster({"retention.ms": "-1"})
     target.metadata = '{"origin":["a","b","c"],"sources":[0,5],"targets":[0,5]}'
-    assert (copied(Cluster({}), target), target.own) == ("", {})
+    assert copied(Cluster({}), target) and target.own == {"retention.ms": "-1"}
+    assert copied(Cluster({"retention.ms": "-1"}), target) == ""
     checkpoints = OffsetCheckpoints.parse(target.metadata)
-    assert checkpoints and (checkpoints.sources, checkpoints.settings) == ([0, 5], [])
+    assert checkpoints and checkpoints.sources == [0, 5]
 
 
 def test_records_that_retention_would_delete_at_once_are_refused_until_x_decides() -> None:
