@@ -149,3 +149,15 @@ def test_without_a_repository_small_siblings_are_copied(tmp_path, monkeypatch):
     (copy / "../data/shop.csv").write_text("changed")
     assert (tmp_path / "p/data/shop.csv").read_text() == "a"
     assert (copy / "../settings.ini").read_text() == "a"
+
+
+def test_without_a_repository_a_large_sibling_is_linked_only_if_it_is_a_package(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    write(tmp_path / "p/app/app.py")
+    write(tmp_path / "p/data/shop.db", size=10 << 20)
+    write(tmp_path / "p/library/package.json")
+    write(tmp_path / "p/library/bundle.js", size=10 << 20)
+    copy = ProjectFiles(tmp_path / "p/app").copy_into(tmp_path / "run")
+    assert sorted(path.name for path in copy.parent.iterdir()) == ["app", "library"]

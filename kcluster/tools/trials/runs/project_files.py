@@ -44,6 +44,7 @@ _DEPENDENCIES: Final = re.compile(
 )
 """Directories with these names are linked without being measured, and are not watched."""
 _DEPENDENCY_MARKS: Final = ("pyvenv.cfg", "conda-meta")
+_PACKAGE_MARKS: Final = ("package.json", "pyproject.toml", "__init__.py", "go.mod", "pom.xml")
 _CLUSTER_MARKS: Final = ("cluster.json", "coordinator")
 _BUILDS: Final = re.compile(
     r"_?build|dist|target|obj|vendor|deps|__pycache__|\.(next|nuxt|turbo|nx|idea|vs|hypothesis)"
@@ -90,8 +91,9 @@ class ProjectFiles:
     # --- copies and links -----------------------------------------------------------------
 
     def _add_parents(self, parents: list[Path], *, is_in_repository: bool) -> None:
-        """Add the rest of the repository. Without one, add all entries of the parents. A large one
-        is then not watched, because it may be another project that is in use."""
+        """Add the rest of the repository. Without one, add the entries of the parents. A large one
+        cannot be watched then, because it may be another project that is in use. So it is left out,
+        unless it is a package that the program may import."""
         way = {self._working_directory, *parents}
         entries = []
         for parent in self._working_directory.parents:
@@ -101,8 +103,10 @@ class ProjectFiles:
                 self._linked += filter(os.path.isdir, [parent / "node_modules"])
             else:
                 for path in set(_entries(parent)) - way:
-                    is_large = self._cost_bytes(path, PARENTS_COPIED_BYTES) > PARENTS_COPIED_BYTES
-                    (self._linked if is_large else entries).append(path)
+                    if self._cost_bytes(path, PARENTS_COPIED_BYTES) <= PARENTS_COPIED_BYTES:
+                        entries.append(path)
+                    elif any(os.path.exists(path / name) for name in _PACKAGE_MARKS):
+                        self._linked.append(path)
         self._divide(entries, PARENTS_COPIED_BYTES)
 
     def _divide(self, entries: list[Path], budget_bytes: int) -> int:
