@@ -112,8 +112,14 @@ def test_heals_failed_steps_and_the_restart_after_a_fault_do_not_count(
         ),
         pytest.param(
             'run = ["topic create a -p 3 -r 1", "kill-broker 1 --wait recovered --max-outage 1ms"]',
-            "--max-outage 1ms: its check has failed",
+            "--max-outage 1ms: its check has not passed",
             id="failed check of a step",
+        ),
+        pytest.param(
+            'run = ["topic create b -p 3 -r 1", '
+            '"kill-broker 1 --wait recovered --timeout 1ms --max-outage=1h"]',
+            "--max-outage=1h: its check has not passed",
+            id="check of a step without a result",
         ),
         pytest.param(
             'run = "remove-broker 1"',

@@ -15,7 +15,15 @@ from kcluster.basics.command_hints import variables_for_cluster
 from kcluster.basics.interpreter import child_environment, python_command
 from kcluster.cluster.operations.repair import repair
 from kcluster.cluster.process_connections import ProcessConnections
-from kcluster.errors import EXIT_CHECK_FAILED, InvalidInput, NotFound, UsageError
+from kcluster.errors import (
+    EXIT_CHECK_FAILED,
+    EXIT_NOT_RUNNING,
+    EXIT_UNKNOWN,
+    EXIT_USAGE,
+    InvalidInput,
+    NotFound,
+    UsageError,
+)
 from kcluster.observe.event_traces import Died, trace_of
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.datadir.journal import last_events
@@ -50,6 +58,12 @@ END_S: Final = 30.0
 
 EVENTS_FIRST: Final = 256
 """How many events are read at first to find the events of a command."""
+
+CHECK_OPTIONS: Final = ("--check", "--max-outage")
+"""A step with one of these options asks for a check, which passes only with exit code 0."""
+
+REFUSAL_CODES: Final = (EXIT_USAGE, EXIT_NOT_RUNNING, EXIT_UNKNOWN)
+"""With these exit codes, a command has injected no fault, so there was nothing to check."""
 
 _REFUSED: Final = msgspec.json.Decoder(Refused)
 
@@ -123,7 +137,8 @@ class StepRunner:
         """The last error of each command that has failed."""
         self._succeeded: set[str] = set()
         self.failed_checks: set[str] = set()
-        """The commands that have exited with 11. The run's own check may not see their reason."""
+        """The commands whose check has failed or had no result. The run's own check may not see
+        their reason."""
         self._without_target: dict[str, list[str]] = {}
         """The words of each `fault` command whose topic or partition did not exist when it ran."""
 
@@ -271,6 +286,9 @@ class StepRunner:
         if process.returncode == EXIT_CHECK_FAILED:
             self.failed_checks.add(" ".join(words))
             return None  # The command has done its work.
+        has_check = any(word.partition("=")[0] in CHECK_OPTIONS for word in words)
+        if has_check and process.returncode not in (0, *REFUSAL_CODES):
+            self.failed_checks.add(" ".join(words))
         return _step_error(refused, process.returncode)
 
     def close(self) -> None:

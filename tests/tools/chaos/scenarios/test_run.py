@@ -36,6 +36,7 @@ class FakeSteps:
 
     def __init__(self) -> None:
         self.failed: list[str] = []
+        self.failed_checks: set[str] = set()
         self.never_run: list[int] = []
         self.at_start: Callable[[], object] = lambda: None
         self.after_end: Callable[[], object] = lambda: None
