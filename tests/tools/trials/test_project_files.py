@@ -151,13 +151,18 @@ def test_without_a_repository_small_siblings_are_copied(tmp_path, monkeypatch):
     assert (copy / "../settings.ini").read_text() == "a"
 
 
-def test_without_a_repository_a_large_sibling_is_linked_only_if_it_is_a_package(
-    tmp_path, monkeypatch
+@pytest.mark.parametrize("database", ["shop.db", "data/shop.db"])
+def test_without_a_repository_the_databases_of_large_siblings_are_watched(
+    tmp_path, monkeypatch, database
 ):
     monkeypatch.setenv("HOME", str(tmp_path))
     write(tmp_path / "p/app/app.py")
-    write(tmp_path / "p/data/shop.db", size=10 << 20)
-    write(tmp_path / "p/library/package.json")
-    write(tmp_path / "p/library/bundle.js", size=10 << 20)
-    copy = ProjectFiles(tmp_path / "p/app").copy_into(tmp_path / "run")
-    assert sorted(path.name for path in copy.parent.iterdir()) == ["app", "library"]
+    write(tmp_path / "p" / database, size=10 << 20)
+    write(tmp_path / "p/server/server.log", size=10 << 20)
+    files = ProjectFiles(tmp_path / "p/app")
+    copy = files.copy_into(tmp_path / "run")
+    (tmp_path / "p/server/server.log").write_text("another program is running")
+    assert (copy / "../server/server.log").read_text() == "another program is running"
+    assert files.find_change() is None
+    (copy / ".." / database).write_text("changed")
+    assert f"../{database}" in files.find_change().text

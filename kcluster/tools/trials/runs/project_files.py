@@ -44,7 +44,6 @@ _DEPENDENCIES: Final = re.compile(
 )
 """Directories with these names are linked without being measured, and are not watched."""
 _DEPENDENCY_MARKS: Final = ("pyvenv.cfg", "conda-meta")
-_PACKAGE_MARKS: Final = ("package.json", "pyproject.toml", "__init__.py", "go.mod", "pom.xml")
 _CLUSTER_MARKS: Final = ("cluster.json", "coordinator")
 _BUILDS: Final = re.compile(
     r"_?build|dist|target|obj|vendor|deps|__pycache__|\.(next|nuxt|turbo|nx|idea|vs|hypothesis)"
@@ -92,8 +91,7 @@ class ProjectFiles:
 
     def _add_parents(self, parents: list[Path], *, is_in_repository: bool) -> None:
         """Add the rest of the repository. Without one, add the entries of the parents. A large one
-        cannot be watched then, because it may be another project that is in use. So it is left out,
-        unless it is a package that the program may import."""
+        may then be another project that is in use, so only the databases at its top are watched."""
         way = {self._working_directory, *parents}
         entries = []
         for parent in self._working_directory.parents:
@@ -105,8 +103,9 @@ class ProjectFiles:
                 for path in set(_entries(parent)) - way:
                     if self._cost_bytes(path, PARENTS_COPIED_BYTES) <= PARENTS_COPIED_BYTES:
                         entries.append(path)
-                    elif any(os.path.exists(path / name) for name in _PACKAGE_MARKS):
+                    else:
                         self._linked.append(path)
+                        self._watch_databases([path, *_entries(path)])
         self._divide(entries, PARENTS_COPIED_BYTES)
 
     def _divide(self, entries: list[Path], budget_bytes: int) -> int:
@@ -129,8 +128,7 @@ class ProjectFiles:
                     self._link_and_watch(path)
             elif fits and os.path.isfile(path):
                 self._copied.append(path)
-                if path.suffix in _DATABASES and not any(map(_is_build, self._inner_parents(path))):
-                    self._watched += [path, Path(f"{path}-wal")]
+                self._watch_databases([path])
                 budget_bytes -= costs[path] - ENTRY_BYTES
             else:
                 self._link_and_watch(path)
@@ -138,6 +136,11 @@ class ProjectFiles:
 
     def _inner_parents(self, path: Path) -> list[Path]:
         return [parent for parent in path.parents if not self._root.is_relative_to(parent)]
+
+    def _watch_databases(self, paths: list[Path]) -> None:
+        for path in paths:
+            if path.suffix in _DATABASES and not any(map(_is_build, self._inner_parents(path))):
+                self._watched += [path, Path(f"{path}-wal")]
 
     def _link_and_watch(self, path: Path) -> None:
         self._linked.append(path)
