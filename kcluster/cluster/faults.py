@@ -135,7 +135,8 @@ class Faults:
         warn: Callable[[str], None] = warn_caller,
     ) -> None:
         """`connect` is called for each request, because each thread needs its own connection.
-        `warn` gets the warning about a fault that has no effect for now."""
+        `warn` gets the warnings about a fault that has no effect for now, and about a broker that
+        had to be killed when its fault was healed."""
         self._connect = connect
         self._warn = warn
 

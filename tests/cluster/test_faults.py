@@ -55,12 +55,12 @@ def test_a_request_fault_takes_the_name_of_a_partition(
     orders.send("book", partition=1)
 
 
-def test_a_request_fault_that_cannot_match_causes_a_warning(cluster: Cluster) -> None:
+def test_a_request_fault_that_cannot_match_causes_a_warning_or_an_error(cluster: Cluster) -> None:
     cluster.topic("orders", num_partitions=3)
     with pytest.warns(UserWarning, match="no partition orders-3; .* are 0 to 2") as caught:
         cluster.fault.request("Produce", close=True, topic="orders", partition=3)
     assert caught[0].filename == __file__
-    with pytest.warns(UserWarning, match="name no partitions"):
+    with pytest.raises(InvalidInput, match="name no partitions"):
         cluster.fault.request("Metadata", close=True, topic="orders-0")
     result = kcluster("fault", "request", "--close", "--topic", "orders-9", "-c", cluster.name)
     assert "there is no partition orders-9" in result.stderr

@@ -390,7 +390,9 @@ class CommandHandler:
             fault = msgspec.structs.replace(fault, is_topic=fault.topic in topics)
         warning = ""
         if isinstance(fault, RequestFault) and fault.topic:
-            warning = fault.mismatch_warning(stored_partitions(supervisor.workdir.directory))
+            partitions = stored_partitions(supervisor.workdir.directory)
+            fault.check_api_can_name_target(partitions)
+            warning = fault.missing_partition_warning(partitions)
         active_fault = supervisor.faults.activate(fault, command.for_ms)
         await supervisor.faults.await_confirmation()
         return c.Done(fault.process_ids, faults=[active_fault], warning=warning)

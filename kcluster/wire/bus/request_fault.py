@@ -88,16 +88,19 @@ class RequestFault(
             return True
         return has_topic_field(APIS[self.api].request_class, with_partitions=True)
 
-    def mismatch_warning(self, partitions: Collection[TopicPartition]) -> str:
-        """Return a warning if the fault is for a partition that an existing topic lacks, or that
-        its API cannot name, and otherwise "". `partitions` has the partitions of all topics."""
+    def check_api_can_name_target(self, partitions: Collection[TopicPartition]) -> None:
+        """Raise InvalidInput if the fault is for a partition, and its API names none. `partitions`
+        has the partitions of all topics."""
         topics = {tp.topic for tp in partitions}
         is_partition = self.topic not in topics and self.topic in map(str, partitions)
         if is_partition and not self._can_name_partitions:
-            return (
-                f"no request triggers the fault while there is no topic {self.topic}; "
-                "requests of this API name no partitions"
-            )
+            why = f"{self.topic} is a partition, and requests of this API name no partitions"
+            raise InvalidInput("no request would trigger the fault", why)
+
+    def missing_partition_warning(self, partitions: Collection[TopicPartition]) -> str:
+        """Return a warning if the fault is for a partition that an existing topic lacks, and
+        otherwise "". That is no error, because the partition may be added later."""
+        topics = {tp.topic for tp in partitions}
         fault = self.resolve_partition(topics)
         numbers = [tp.partition for tp in partitions if tp.topic == fault.topic]
         if fault.partition is None or not numbers or fault.partition <= max(numbers):
