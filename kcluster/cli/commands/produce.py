@@ -273,7 +273,7 @@ def produce(
                 ends = "aborts" if abort else "commits"
                 output.note(f"transaction {transaction}: Ctrl-D {ends} it, Ctrl-C aborts it")
             for block in produce_input.parse_blocks(lines, parse, session.block_records):
-                # Only the first value decides, so that a refusal never stops an import halfway.
+                # Only the first value decides, so that no value is written before a refusal.
                 if checks_subject and (first := next((it for it in block if it.value), None)):
                     checks_subject = False
                     if not _has_schema_id(first, headers):

@@ -405,6 +405,7 @@ def test_the_name_of_a_partition_does_not_become_a_topic(cluster: LiveCluster, t
     ok("produce", f"{topic}-0", "tea", "-c", "live")
     ok("produce", f"{topic}-2027", "tea", "-c", "live")
     ok("produce", f"{topic}-00", "tea", "-c", "live")
+    ok("produce", f"{topic}-other-0", "tea", "-c", "live")
 
 
 def test_the_spellings_of_other_tools_have_their_effect(cluster: LiveCluster) -> None:

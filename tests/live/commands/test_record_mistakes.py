@@ -115,13 +115,6 @@ def test_input_in_another_format_needs_the_option_that_the_error_names(
     assert consume(topic, "--from", "start", "-f", "[%k|%s]").stdout == stored
 
 
-def test_the_name_of_a_partition_gets_a_warning_unless_it_is_a_topic(orders: str) -> None:
-    [warning] = warnings(produce(f"{orders}-2", "tea"))
-    assert f"produce -c live {orders} -p 2" in warning or f"{orders} -p 2 -c live" in warning
-    assert warnings(produce(f"{orders}-2", "tea")) == []
-    assert warnings(produce(f"{orders}-other-2", "tea")) == []
-
-
 @pytest.mark.parametrize(
     ("words", "lines", "line", "hint"),
     [

@@ -286,7 +286,8 @@ def test_the_settings_of_an_interrupted_copy_are_not_taken_for_those_of_the_owne
 def test_after_a_copy_by_0_7_0_all_settings_count_as_those_of_the_owner() -> None:
     target = Cluster({"retention.ms": "-1"})
     target.metadata = '{"origin":["a","b","c"],"sources":[0,5],"targets":[0,5]}'
-    assert copied(Cluster({}), target) and target.own == {"retention.ms": "-1"}
+    plan = TargetTopics(Cluster({}), target, CopyRequest()).plan_topic(TOPIC, TOPIC)
+    assert "the target would delete more" in plan.refusal
     assert copied(Cluster({"retention.ms": "-1"}), target) == ""
     checkpoints = OffsetCheckpoints.parse(target.metadata)
     assert checkpoints and checkpoints.sources == [0, 5]
