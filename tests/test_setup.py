@@ -19,7 +19,7 @@ if [ "$1" = venv ]; then
     mkdir -p "$directory/bin" "$directory/lib"
     printf '#!/bin/sh\\n' > "$directory/bin/python"
     chmod +x "$directory/bin/python"
-else
+elif [ "$1" != --version ]; then
     echo "$INSTALL_FAILS" >&2
     [ -z "$INSTALL_FAILS$UV_PYTHON$UV_SYSTEM_PYTHON" ]
 fi
@@ -123,7 +123,7 @@ def test_a_missing_wheel_is_told_from_other_failures(
     assert ("has no wheel for Python" in result.stderr) == lacks_wheel
 
 
-@pytest.mark.parametrize("python", ["3.11", "3.15"])
+@pytest.mark.parametrize("python", ["3.14", "3.15"])
 def test_the_lock_stays_as_it_is_when_a_wheel_is_missing(clone: Path, python: str) -> None:
     lacking = f"--only-binary :all: --python-version {python} --python-platform x86_64-apple-darwin"
     (clone / "uv").write_text(f'#!/bin/sh\ncase "$*" in *"{lacking}"*) exit 1; esac\n')

@@ -16,7 +16,7 @@ ROOT = Path(__file__).parent.parent
 
 TOP_LEVEL = {
     "pyproject.toml", "kcluster", "README.md", "tests", "examples", "Makefile", "LICENSE",
-    "requirements.lock", ".ci", ".github", ".gitignore", "docs",
+    "requirements.lock", ".ci", ".github", ".gitignore", ".python-version", "docs",
 }  # fmt: skip
 
 LIST_OTHER_DIRECTORIES = {

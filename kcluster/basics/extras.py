@@ -37,14 +37,14 @@ EXTRAS: Final = {
         {
             "jsonschema>=4.18,<5": "jsonschema",
             "protobuf>=6.32,<8": "google.protobuf",
-            "grpcio-tools>=1.75,<2": "grpc_tools",
+            "grpcio-tools>=1.75.1,<2": "grpc_tools",
             "googleapis-common-protos>=1.70,<2": "google.type",
         },
     ),
-    "postgres": PackageExtra("test-app --postgres", {"psycopg[binary]>=3.2,<4": "psycopg"}),
+    "postgres": PackageExtra("test-app --postgres", {"psycopg[binary]>=3.2.10,<4": "psycopg"}),
     "web": PackageExtra(
         "the TUI in a browser",
-        {"aiohttp>=3.10,<4": "aiohttp", "textual-serve>=1.1.3,<2": "textual_serve"},
+        {"aiohttp>=3.13,<4": "aiohttp", "textual-serve>=1.1.3,<2": "textual_serve"},
     ),
 }
 
@@ -127,7 +127,7 @@ def _uv_reinstall_command(environment: Path, new_extras: Sequence[str]) -> list[
     try:
         tool = tomllib.loads(_read_text_or_empty(environment / "uv-receipt.toml"))["tool"]
         [package] = tool["requirements"]
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         return []
     if tool.keys() - {"requirements", "entrypoints", "python"} or package.get("name") != "kcluster":
         return []

@@ -45,7 +45,7 @@ def raise_limit(user_soft_limit: int | None = None) -> None:
     if limit() < (target := reachable_limit()):
         try:
             _set_soft_limit(target)
-        except (OSError, ValueError):  # A sandbox may forbid the call.
+        except OSError, ValueError:  # A sandbox may forbid the call.
             return
 
 

@@ -24,16 +24,15 @@ _PART: Final = re.compile(_PART_PATTERN, re.VERBOSE)
 _TOKEN: Final = re.compile(
     rf"""(?:[\s,]++|\#[^\n]*+)*+
     (?P<token>
-          (?P<name>(?:{_PART_PATTERN})(?:[ \t]*+\.[ \t]*+(?:{_PART_PATTERN})|(?!))*+)
+          (?P<name>(?:{_PART_PATTERN})(?:[ \t]*+\.[ \t]*+(?:{_PART_PATTERN}))*+)
           (?P<equals>[ \t]*+=)?
-        | "{{3}}(?:[^"\\]++|\\.|"(?!"")|(?!))*+"{{3,5}}
-        | '{{3}}(?:[^']++|'(?!'')|(?!))*+'{{3,5}}
+        | "{{3}}(?:[^"\\]++|\\.|"(?!""))*+"{{3,5}}
+        | '{{3}}(?:[^']++|'(?!''))*+'{{3,5}}
         | (?P<bracket>[\[\]{{}}])
     )""",
     re.VERBOSE | re.DOTALL,
 )
-"""Possessive repeats need no memory for each round. The branch `(?!)` never matches, but without it
-Python before 3.11.5 keeps a part of the round that has failed (CPython's gh-106052)."""
+"""Possessive repeats need no memory for each round."""
 
 
 class TomlItem(NamedTuple):

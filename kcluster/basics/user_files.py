@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import functools
 import itertools
-import re
 import unicodedata
 from pathlib import Path
 from typing import IO, Any, Final, NamedTuple
@@ -85,15 +84,16 @@ def check_size(size: int, name: str, kind: FileKind) -> None:
         raise kind.error(f"{name} is too large", why)
 
 
-_read_pipe_once: Final = functools.cache(read_file_as_text)
-"""A command reads a TOML file several times, and a pipe would be empty from the second time on."""
+@functools.cache
+def _read_toml_pipe(file: Path) -> str:
+    """A command reads a TOML file several times, and a pipe would be empty the second time."""
+    return read_file_as_text(file, TOML)
 
 
 def read_toml_text(file: Path, hint: str = "") -> str:
     """Return the text of a TOML file. Raises UsageError if it is too large or cannot be read."""
     try:
-        read = _read_pipe_once if file.is_fifo() else read_file_as_text
-        return read(file, TOML)
+        return _read_toml_pipe(file) if file.is_fifo() else read_file_as_text(file, TOML)
     except OSError as error:
         raise InvalidInput(f"cannot read {file}", error.strerror or str(error), hint) from None
 
@@ -115,9 +115,7 @@ def parse_toml(text: str, name: str) -> dict[str, Any]:
     except InvalidInput as error:
         raise error.reworded(f"{name} {error.what}") from None
     except ValueError as error:
-        # Before Python 3.14, tomllib has the number of the line only in its message.
-        match = re.search(r"at line (\d+)", str(error))
-        line = text.split("\n")[int(match[1]) - 1] if match else ""
+        line = text.split("\n")[getattr(error, "lineno", 1) - 1]
         if typographic_char := find_typographic_char(line.partition("#")[0]):
             raise ValueError(f"{error}: there is {typographic_char}") from None
         raise

@@ -10,7 +10,7 @@ A request that the cluster refuses raises ApiError with Kafka's error code.
 
 from __future__ import annotations
 
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from kcluster.client.generated.admin import AdminMethods
 from kcluster.client.runners.interrupts import checked_and_shielded
@@ -30,8 +30,6 @@ With a quota of 1 partition per second, creating a topic with 600 partitions cau
 this length."""
 
 FOR_COMMANDS: Final = Timeouts(quota_ms=QUOTA_MS)
-
-T = TypeVar("T")
 
 
 class Admin(AdminMethods):
@@ -56,7 +54,7 @@ class Admin(AdminMethods):
         self.close()
 
     @checked_and_shielded
-    def do(self, operation: Operation[T], timeout_ms: int | None = None) -> T:
+    def do[T](self, operation: Operation[T], timeout_ms: int | None = None) -> T:
         """Run an operation of your own: a generator like those in `client_core/operations.py`."""
         return self._run(self._run_operation(operation, timeout_ms))
 

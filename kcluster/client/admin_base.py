@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from typing import TypeVar
 
 from kcluster.client.argument_checks import checks_arguments
 from kcluster.client.runners.interrupts import defers_interrupts
@@ -13,8 +12,6 @@ from kcluster.client.transport.connect import BootstrapServers, ConnectionTarget
 from kcluster.client_core.admin import OPERATION_MS, AdminCore, Operation
 from kcluster.client_core.exchange import BrokerExchange
 from kcluster.client_core.pending_requests import Timeouts
-
-T = TypeVar("T")
 
 
 class AdminBase(ClientRunner):
@@ -64,6 +61,8 @@ class AdminBase(ClientRunner):
 
         return self._run_operation(ops.upsert_user_scram_credentials(user, password, os.urandom))
 
-    def _run_operation(self, operation: Operation[T], timeout_ms: int | None = None) -> Waiting[T]:
+    def _run_operation[T](
+        self, operation: Operation[T], timeout_ms: int | None = None
+    ) -> Waiting[T]:
         timeout_ms = self.timeout_ms if timeout_ms is None else timeout_ms
         return self._wait_for_operation(self._core, operation, timeout_ms)

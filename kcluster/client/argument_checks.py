@@ -46,8 +46,6 @@ from kcluster.client_core.results import NewTopic
 from kcluster.errors import ArgumentError
 from kcluster.wire import acl
 
-F = TypeVar("F", bound=Callable[..., Any])
-
 INT64_MAX: Final = 2**63 - 1
 
 
@@ -367,7 +365,7 @@ class ArgumentChecker:
         if len(args) > count and not self._rest:
             what = f"{self.name} takes {count} arguments by position, not {len(args)}"
             raise ArgumentError(f"{what}: {', '.join(self._positional)}")
-        converted = tuple(map(self._convert_argument, self._positional, args))
+        converted = tuple(map(self._convert_argument, self._positional, args, strict=False))
         if len(args) > count:
             # The only value may be a list of them.
             rest = args[count] if len(args) == count + 1 else args[count:]
@@ -462,12 +460,12 @@ def _describe_value(value: Any) -> str:
         return "..."
 
 
-def checks_arguments(method: F) -> F:
+def checks_arguments[F: Callable[..., Any]](method: F) -> F:
     """Decorate a method, so that its arguments are checked and converted before it runs."""
     return _with_checks(method, selects=False)
 
 
-def checks_selection(method: F) -> F:
+def checks_selection[F: Callable[..., Any]](method: F) -> F:
     """Decorate a method that applies to everything when its `*names` are left out.
 
     The arguments are checked as with `checks_arguments`. The method also refuses an empty list in
@@ -475,7 +473,7 @@ def checks_selection(method: F) -> F:
     return _with_checks(method, selects=True)
 
 
-def _with_checks(method: F, *, selects: bool) -> F:
+def _with_checks[F: Callable[..., Any]](method: F, *, selects: bool) -> F:
     name = method.__name__
     # Several classes may inherit one constructor, and its errors name the class that was called.
     arguments_of = functools.cache(partial(ArgumentChecker, method, has_self=True, selects=selects))

@@ -24,7 +24,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import AsyncIterator, Callable
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from kcluster.basics import clock
 from kcluster.client.consumer_base import LOOP_RECORDS, POLL_MS
@@ -54,8 +54,6 @@ from kcluster.client_core.argument_types import (
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.client_core.producer import Delivery
 from kcluster.wire.codec.message import Message
-
-T = TypeVar("T")
 
 _UNFINISHED: Final[set[AsyncProducer]] = set()
 """The producers that have records to deliver. They have to outlive their event loop, so that they
@@ -239,7 +237,7 @@ class AsyncAdmin(AsyncAdminMethods):
         self.close()
 
     @checked_and_shielded
-    async def do(self, operation: Operation[T], timeout_ms: int | None = None) -> T:
+    async def do[T](self, operation: Operation[T], timeout_ms: int | None = None) -> T:
         """Run an operation of your own: a generator like those in `client_core/operations.py`."""
         return await self._run(self._run_operation(operation, timeout_ms))
 

@@ -10,7 +10,7 @@ import contextlib
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from kcluster.basics import clock
 from kcluster.basics.partitions import TopicPartition, partitions_by_topic
@@ -86,8 +86,6 @@ TRANSACTION_NAMES_MS: Final = 2_000
 TRANSACTIONS_NAMED: Final = 3
 
 Callback = Callable[[list[TopicPartition]], None]
-
-T = TypeVar("T")
 
 
 class ConsumerBase(ClientRunner):
@@ -537,7 +535,9 @@ class ConsumerBase(ClientRunner):
         else:
             self._auto_commit = False
 
-    def _run_operation(self, operation: Operation[T], timeout_ms: int = OPERATION_MS) -> Waiting[T]:
+    def _run_operation[T](
+        self, operation: Operation[T], timeout_ms: int = OPERATION_MS
+    ) -> Waiting[T]:
         return self._wait_for_operation(self._core.admin, operation, timeout_ms)
 
     def _impl_commit(

@@ -18,7 +18,7 @@ from collections import deque
 from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from kcluster.client_core.exchange import BrokerExchange, OutgoingRequest, second_connection_id
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, KclusterError
@@ -43,8 +43,6 @@ does not respond soon."""
 OPERATION: Final = "an operation"
 """The key under which `OngoingRetries` records that admin operations are waiting to retry a
 request."""
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +94,7 @@ class OperationError(KclusterError):
 
 
 @dataclass(slots=True, eq=False, kw_only=True)
-class Future(Generic[T]):
+class Future[T]:
     """A result or an error that comes later. One operation at a time can wait for it."""
 
     is_done: bool = False
@@ -117,7 +115,7 @@ class Future(Generic[T]):
 
 Step = SendRequest | Pause | list[SendRequest] | ReadClock | StartOperation | Future[Any]
 """What an operation may yield."""
-Operation = Generator[Step, Any, T]
+type Operation[T] = Generator[Step, Any, T]
 """`yield SendRequest(...)` returns the response, or None if there was none.
 
 `yield [SendRequest(...), ...]` returns a list of such results. Both raise ApiError with
@@ -127,7 +125,7 @@ or raises its error."""
 
 
 @dataclass(slots=True, eq=False)
-class PendingOperation(Future[T]):
+class PendingOperation[T](Future[T]):
     """An admin operation that was started. It is also the future that receives the operation's
     result."""
 
@@ -156,7 +154,7 @@ class AdminCore:
         """Operations that the next `tick` continues, each with the result and error of its step.
         Continuing them at once could nest as many calls as there are operations."""
 
-    def start(
+    def start[T](
         self, operation: Operation[T], now_ms: int, timeout_ms: int | None = OPERATION_MS
     ) -> PendingOperation[T]:
         """Run an operation up to its first step. With `timeout_ms=None`, it has no deadline."""
@@ -165,7 +163,7 @@ class AdminCore:
         self._run_next_step(running, None, now_ms)
         return running
 
-    def _register_operation(
+    def _register_operation[T](
         self, operation: Operation[T], deadline_ms: int | None
     ) -> PendingOperation[T]:
         pending = PendingOperation(operation, deadline_ms, self.exchange.timeouts.quota_ms)

@@ -11,7 +11,7 @@ Editors offer the values, and type checkers still accept a variable of the type 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final, Literal, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, Literal, Protocol, TypeAlias
 
 from kcluster.basics.partitions import READ_COMMITTED, TopicPartition
 from kcluster.client_core.offset_spec import OffsetSpec
@@ -20,7 +20,6 @@ from kcluster.errors import ArgumentError, InvalidInput
 ISOLATION_LEVELS: Final = {"read_uncommitted": 0, "read_committed": READ_COMMITTED}
 """Kafka's numbers, by the names of its setting `isolation.level`."""
 
-Value_co = TypeVar("Value_co", covariant=True)
 
 # The operations of Admin use these three names. `tests.programs.generate` gives their methods the
 # wider types below.
@@ -49,10 +48,10 @@ class BrokerObject(Protocol):
     def _broker_id(self) -> int: ...
 
 
-class ByPartition(Protocol[Value_co]):
+class ByPartition[Value](Protocol):
     """A dict whose keys are partitions. Unlike `Mapping`, it lets the keys have any such type."""
 
-    def items(self) -> Iterable[tuple[PartitionLike, Value_co]]: ...
+    def items(self) -> Iterable[tuple[PartitionLike, Value]]: ...
 
 
 TopicLike: TypeAlias = str | TopicObject

@@ -16,7 +16,7 @@ SaslClientAuthenticator.
 from __future__ import annotations
 
 import struct
-from typing import Final, TypeVar
+from typing import Final
 
 from kcluster.client_core.credentials import PLAIN, WITH_PASSWORD, Credentials
 from kcluster.client_core.sasl_mechanisms import SaslRefused, Tokens, sasl_tokens
@@ -29,8 +29,6 @@ from kcluster.wire.messages.sasl_authenticate import (
     SaslAuthenticateResponse,
 )
 from kcluster.wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
-
-M = TypeVar("M", bound=Message)
 
 CORRELATION: Final = -1
 """The correlation id of all authentication requests.
@@ -128,7 +126,7 @@ def choose_mechanism(offered: list[str], *, is_encrypted: bool) -> str:
     return next((name for name in usable_mechanisms if name in offered), "")
 
 
-def _decode_response(response: type[M], frame: bytes | memoryview, version: int) -> M:
+def _decode_response[M: Message](response: type[M], frame: bytes | memoryview, version: int) -> M:
     if frame[:4] != CORRELATION_BYTES:
         raise RemoteProtocolError("the response belongs to another request")
     return decode(response, frame, version, len(CORRELATION_BYTES))

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
-from typing import TypeVar
 
 from kcluster.client_core.admin import Future, Operation, StartOperation
 
-T = TypeVar("T")
 
-
-def run_concurrently(operations: Iterable[Operation[T]]) -> Operation[list[T]]:
+def run_concurrently[T](operations: Iterable[Operation[T]]) -> Operation[list[T]]:
     """Run operations concurrently, and return their results in order.
 
     When an operation raises an error, this function raises the same error, and the later operations
@@ -34,7 +31,7 @@ class Semaphore:
         self._free = count
         self._waiting: deque[Future[None]] = deque()
 
-    def run(self, operation: Operation[T]) -> Operation[T]:
+    def run[T](self, operation: Operation[T]) -> Operation[T]:
         if self._free:
             self._free -= 1
         else:

@@ -8,7 +8,7 @@ operation times out.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from kcluster.basics.partitions import NO_LEADER, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.client_core.admin import ANY, Operation, SendRequest
@@ -47,8 +47,6 @@ KEYS_PER_REQUEST: Final = 100
 """How many groups or transactional ids one request names. Our brokers may delay a request that
 names more by seconds (`ordinary_objects` in `kcluster/basics/limits.py`)."""
 
-T = TypeVar("T")
-
 
 class CoordinatorType(NamedTuple):
     """A type of coordinator: the group coordinator or the transaction coordinator."""
@@ -67,7 +65,7 @@ Leaders = dict[TopicPartition, tuple[int, int]]
 """The leader's broker id and the leader epoch of each partition."""
 
 
-def if_supported(operation: Operation[T]) -> Operation[T | None]:
+def if_supported[T](operation: Operation[T]) -> Operation[T | None]:
     """Run an operation and return its result, or None if a broker does not support one of its
     requests."""
     try:
@@ -127,7 +125,7 @@ def send_to_coordinator(
 # --- several coordinators -----------------------------------------------------------------
 
 
-def split_into_chunks(keys: Mapping[T, Sequence[str]]) -> list[tuple[T, list[str]]]:
+def split_into_chunks[T](keys: Mapping[T, Sequence[str]]) -> list[tuple[T, list[str]]]:
     """Return the items of `keys`, with each list split into chunks of at most KEYS_PER_REQUEST."""
     return [
         (receiver, list(all[at : at + KEYS_PER_REQUEST]))

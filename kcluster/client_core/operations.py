@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition, topic_id_text
 from kcluster.client_core import partition_requests
@@ -71,8 +71,6 @@ SET = 0
 """The operation of IncrementalAlterConfigs that sets a value."""
 DELETE = 1
 """The operation of IncrementalAlterConfigs that removes a value."""
-
-K = TypeVar("K")
 
 
 # --- requests -----------------------------------------------------------------------------
@@ -144,7 +142,7 @@ def raise_for_result(result: Any, about: str = "") -> None:
     raise_for_error(result.error_code, result.error_message, about)
 
 
-def collect_errors(results: Iterable[tuple[K, Any]]) -> dict[K, ApiError]:
+def collect_errors[K](results: Iterable[tuple[K, Any]]) -> dict[K, ApiError]:
     """Return an ApiError for each of these (key, result) pairs whose result has an error code, by
     key."""
     return {

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from kcluster.basics.partitions import TopicPartition, partitions_by_topic
 from kcluster.wire.messages import list_offsets as lo
@@ -19,10 +19,7 @@ CONSUMER: Final = -1
 """The replica id in requests of clients."""
 
 
-T = TypeVar("T")
-
-
-def build_request_topics(
+def build_request_topics[T](
     partitions: Iterable[TopicPartition],
     topic_type: Callable[[str, list[Any]], T],
     part_for: Callable[[TopicPartition], object],

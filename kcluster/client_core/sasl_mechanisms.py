@@ -28,7 +28,7 @@ ITERATIONS_MAX: Final = 1 << 20
 """The most SCRAM iterations that the client accepts. The server chooses their number, and each
 takes processor time of the client. Kafka's brokers use up to 16384."""
 
-Tokens = Generator[bytes, bytes, None]
+Tokens = Generator[bytes, bytes]
 
 
 TEXT_MAX: Final = 200
@@ -73,7 +73,7 @@ def _oauthbearer_tokens(credentials: Credentials) -> Tokens:
 def _token_error_message(problem: bytes) -> str:
     try:
         status = json.loads(problem)["status"]
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         status = "no reason was given"
     return f"the broker refuses the token: {status}"
 
@@ -123,5 +123,5 @@ def _parse_scram_message(message: bytes) -> dict[str, str]:
 def _decode_base64(text: str) -> bytes:
     try:
         return base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise SaslRefused("the broker has sent an invalid SCRAM message") from None

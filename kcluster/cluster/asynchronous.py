@@ -23,10 +23,7 @@ from typing import (
     Any,
     Concatenate,
     Final,
-    Generic,
-    ParamSpec,
     Self,
-    TypeVar,
     Unpack,
     cast,
 )
@@ -55,9 +52,6 @@ if TYPE_CHECKING:
 CALLS_MAX: Final = 32
 """How many calls of one object can run at the same time."""
 
-P = ParamSpec("P")
-T = TypeVar("T")
-
 
 class _ThreadRunner:
     """Runs blocking calls in a thread pool, so that coroutines can await them."""
@@ -70,7 +64,7 @@ class _ThreadRunner:
     def _after_fork_in_child(self) -> None:
         self._threads = ThreadPoolExecutor(CALLS_MAX, "kcluster")
 
-    async def run(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    async def run[**P, T](self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         if not self._is_open:
             raise UsageError("this AsyncCluster has ended", "its `with` block is over")
         call = functools.partial(function, *args, **kwargs)
@@ -102,7 +96,7 @@ async def _run_despite_cancellation(function: Callable[[], None]) -> None:
     await asyncio.shield(asyncio.get_running_loop().run_in_executor(None, function))
 
 
-class _ForwardedAttribute(Generic[T]):
+class _ForwardedAttribute[T]:
     """An attribute of `AsyncCluster` that has the value of the same attribute of `Cluster`."""
 
     def __set_name__(self, owner: type, name: str) -> None:
@@ -112,7 +106,7 @@ class _ForwardedAttribute(Generic[T]):
         return cast(T, self if instance is None else getattr(instance._cluster, self._name))
 
 
-def _wrap_cluster_method(
+def _wrap_cluster_method[**P, T](
     method: Callable[Concatenate[Cluster, P], T],
 ) -> Callable[Concatenate[AsyncCluster, P], Coroutine[Any, Any, T]]:
     """Turn a method of `Cluster` into a coroutine method."""
@@ -126,7 +120,7 @@ def _wrap_cluster_method(
     return call_in_thread
 
 
-def _wrap_cancellable(
+def _wrap_cancellable[**P, T](
     method: Callable[Concatenate[Cluster, P], T],
 ) -> Callable[Concatenate[AsyncCluster, P], Coroutine[Any, Any, T]]:
     """Turn a method of `Cluster` that checks `IS_CANCELLED` into a coroutine method.
@@ -152,7 +146,7 @@ def _wrap_cancellable(
     return call_in_thread_cancellably
 
 
-def _wrap_topic_factory(
+def _wrap_topic_factory[**P](
     method: Callable[Concatenate[Cluster, P], Topic],
 ) -> Callable[Concatenate[AsyncCluster, P], Coroutine[Any, Any, AsyncTopic]]:
     """Turn `Cluster.topic` into a coroutine method that returns an `AsyncTopic`."""
@@ -167,7 +161,7 @@ def _wrap_topic_factory(
     return call_in_thread
 
 
-def _wrap_topic_method(
+def _wrap_topic_method[**P, T](
     method: Callable[Concatenate[Topic, P], T],
 ) -> Callable[Concatenate[AsyncTopic, P], Coroutine[Any, Any, T]]:
     """Turn a method of `Topic` into a coroutine method."""
@@ -179,7 +173,7 @@ def _wrap_topic_method(
     return call_in_thread
 
 
-def _wrap_fault_method(
+def _wrap_fault_method[**P](
     method: Callable[Concatenate[Faults, P], InjectedFault],
 ) -> Callable[Concatenate[AsyncFaults, P], Coroutine[Any, Any, AsyncInjectedFault]]:
     """Turn a method of `Faults` into a coroutine method."""
@@ -194,7 +188,7 @@ def _wrap_fault_method(
     return inject_fault_in_thread
 
 
-def _with_arguments_of(
+def _with_arguments_of[**P](
     constructor: Callable[P, object],
 ) -> Callable[[Callable[..., None]], Callable[Concatenate[Any, P], None]]:
     """Give type checkers the parameters of `constructor` as those of the decorated `__init__`."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 from kcluster.basics import clock
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
@@ -27,8 +27,6 @@ WAIT_S: Final = 30.0
 POLL_S: Final = 0.005
 READ_MS: Final = 100
 PARTITIONS_NAMED: Final = 5
-
-T = TypeVar("T")
 
 
 def wait_for_leader(
@@ -181,7 +179,7 @@ def wait_for_records(
         return poll_until(connection, check_record_count, timeout)
 
 
-def poll_until(
+def poll_until[T](
     connection: ClusterConnection,
     check: Callable[[ClusterImage], T | str],
     timeout: float | None,

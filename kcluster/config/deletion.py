@@ -64,7 +64,7 @@ def topic_could_delete_more(before: Mapping[str, str], after: Mapping[str, str])
         try:
             if could_delete_more_records(name, before[name], after[name]):
                 return True
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             return True
     return False
 

@@ -25,7 +25,7 @@ _SAME: Final = re.compile(
     re.DOTALL,
 )
 """Matches the constructs that Java and Python write alike. Possessive quantifiers after a group are
-left out, because Python 3.11 gives their groups wrong contents."""
+left out, because they have not been compared with those of Java."""
 
 _NAMED: Final = re.compile(r"(\(\?|\\k)<([a-zA-Z][a-zA-Z0-9]*)>")
 _CAPTURING: Final = re.compile(r"\(|\(\?P.*|\\[1-9]")

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 from itertools import chain
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from kcluster.guarantee_checks.observations import ObservedRecord, require
 from kcluster.wire.messages.streams_group_describe import Assignment, DescribedGroup
@@ -29,7 +29,6 @@ RULES: Final = {
 Task = tuple[str, int]
 """The id of a subtopology, and a partition."""
 
-_Value = TypeVar("_Value")
 
 _AnyAssignment = (
     Assignment
@@ -128,7 +127,7 @@ class StreamsGroupChecker:
         if before is not None and before.assignment_epoch != state.assignment_epoch:
             self._check_standby_stickiness(before, state)
 
-    def _last_values(self, cls: type[_Value]) -> dict[str, _Value]:
+    def _last_values[Value](self, cls: type[Value]) -> dict[str, Value]:
         """Return the last values of one class, by member id. A record about the whole group has an
         empty member id."""
         return {id: value for (_, id), value in self._values.items() if isinstance(value, cls)}

@@ -7,7 +7,7 @@ these classes and of their fields, so the names must not change.
 """
 
 # Annotations are not postponed here: msgspec would compile each of them when a process starts.
-from typing import ClassVar, Final, TypeAlias, TypeVar
+from typing import ClassVar, Final, TypeAlias
 
 import msgspec
 
@@ -179,8 +179,6 @@ CLASSES: Final[dict[str, type[EventTrace]]] = {
     cls.__name__: cls for cls in (*leaf_classes(Trace), *leaf_classes(SupervisorTrace))
 }
 
-T = TypeVar("T", bound=EventTrace)
-
 
 def is_kind(event: ClusterEvent, *kinds: type[EventTrace]) -> bool:
     return CLASSES.get(event.event) in kinds
@@ -197,7 +195,7 @@ def trace_of(event: ClusterEvent) -> EventTrace | None:
         return None
 
 
-def convert_event(event: ClusterEvent, kind: type[T]) -> T:
+def convert_event[T: EventTrace](event: ClusterEvent, kind: type[T]) -> T:
     """Convert a journal event to the typed struct `kind`. The caller must know from `trace_of` that
     the event has this type."""
     place = {"topic": event.topic, "partition": event.partition}

@@ -10,7 +10,7 @@ out no partition.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
-from typing import Final, Literal, NamedTuple, TypeVar
+from typing import Final, Literal, NamedTuple
 
 from kcluster.basics.partitions import (
     OFFSETS_TOPIC,
@@ -50,8 +50,6 @@ SERVICES: Final = {
     SHARE_STATE_TOPIC: ("share groups", "acknowledge records"),
 }
 """Who depends on each internal topic, and for what."""
-
-T = TypeVar("T")
 
 
 class ImpactLine(NamedTuple):
@@ -105,7 +103,7 @@ def impact_sentence(impact: TopicImpact) -> str:
     return ""
 
 
-def _group(items: Iterable[T], key: Callable[[T], Hashable]) -> Iterable[list[T]]:
+def _group[T](items: Iterable[T], key: Callable[[T], Hashable]) -> Iterable[list[T]]:
     groups: dict[Hashable, list[T]] = {}
     for item in items:
         groups.setdefault(key(item), []).append(item)

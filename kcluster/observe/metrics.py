@@ -14,7 +14,6 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from operator import attrgetter
-from typing import Generic, TypeVar
 
 from prometheus_client.core import (
     CounterMetricFamily,
@@ -34,16 +33,14 @@ from kcluster.observe.snapshot import (
 from kcluster.wire.apis import APIS
 from kcluster.wire.bus.monitoring import REQUEST_BOUNDS_MS, BrokerCounters
 
-T = TypeVar("T")
-LabelValues = TypeVar("LabelValues", bound=tuple[str | int, ...])
-Family = TypeVar("Family", GaugeMetricFamily, CounterMetricFamily)
 
-
-class _MetricBuilder(Generic[T]):
+class _MetricBuilder[T]:
     """Builds metrics with one labelled sample for each subject, such as each broker or partition. A
     subject for which `value` returns None has no sample."""
 
-    def __init__(self, labels: str, subjects: Mapping[LabelValues, T]) -> None:
+    def __init__[LabelValues: tuple[str | int, ...]](
+        self, labels: str, subjects: Mapping[LabelValues, T]
+    ) -> None:
         """`labels` has the names of the labels, and each key of `subjects` has their values."""
         self._labels = labels.split()
         self._subjects = [(list(map(str, key)), subject) for key, subject in subjects.items()]
@@ -54,7 +51,9 @@ class _MetricBuilder(Generic[T]):
     def counter(self, name: str, text: str, value: Callable[[T], float | None]) -> Metric:
         return self._add_samples(CounterMetricFamily(name, text, labels=self._labels), value)
 
-    def _add_samples(self, family: Family, value: Callable[[T], float | None]) -> Family:
+    def _add_samples[Family: (GaugeMetricFamily, CounterMetricFamily)](
+        self, family: Family, value: Callable[[T], float | None]
+    ) -> Family:
         for labels, subject in self._subjects:
             if (number := value(subject)) is not None:
                 family.add_metric(labels, float(number))

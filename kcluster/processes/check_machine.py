@@ -32,7 +32,7 @@ OK: Final = "ok"
 WARNING: Final = "warning"
 WRONG: Final = "wrong"
 
-PYTHON_MIN: Final = (3, 11)
+PYTHON_MIN: Final = (3, 14)
 
 FILES_LOW: Final = 4096
 """With fewer open files, a broker accepts few clients, and `test-app` runs few trials at a time."""

@@ -23,14 +23,12 @@ import time
 import traceback
 from collections.abc import Callable, Iterator
 from multiprocessing.connection import Connection, Pipe
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 import msgspec
 
 from kcluster.basics import interpreter
 from kcluster.errors import KclusterError, UsageError
-
-T = TypeVar("T")
 
 ORPHAN_S: Final = 4
 """A worker exits at most this long after its parent, unless it is still needed."""
@@ -61,7 +59,7 @@ class WorkerFailure(msgspec.Struct, frozen=True):
     attributes: dict[str, object]
 
 
-class Worker(Generic[T]):
+class Worker[T]:
     def __init__(
         self,
         name: str,
@@ -112,7 +110,7 @@ class Worker(Generic[T]):
     def _receive(self) -> object:
         try:
             return self._connection.recv()
-        except (EOFError, OSError):
+        except EOFError, OSError:
             code = self.process.wait()
             raise WorkerDied(f"the {self._name} exited with code {code}") from None
 

@@ -98,7 +98,7 @@ def pytest_report_header(config: pytest.Config) -> str | None:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport() -> Generator[None, Result[pytest.TestReport], None]:
+def pytest_runtest_makereport() -> Generator[None, Result[pytest.TestReport]]:
     """Put the notes of `kcluster/client/notes.py` into the report of the test that has caused them.
     Reports also come back from the workers of pytest-xdist."""
     report = (yield).get_result()

@@ -37,7 +37,7 @@ class FailureReports:
             self._used.remove(used)
 
     @pytest.hookimpl(hookwrapper=True)
-    def pytest_runtest_makereport(self) -> Generator[None, Result[pytest.TestReport], None]:
+    def pytest_runtest_makereport(self) -> Generator[None, Result[pytest.TestReport]]:
         report = (yield).get_result()
         if report.failed:
             for cluster, since_ns in self._used:

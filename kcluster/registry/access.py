@@ -19,7 +19,7 @@ import ssl
 import threading
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.client.admin import Admin
@@ -52,7 +52,6 @@ from kcluster.world.tcp.tls_handshakes import BrokerTlsConfig
 BROKER_S: Final = 3
 """How long the registry waits for each response of a broker."""
 
-T = TypeVar("T")
 
 _TOKEN: Final = re.compile(r"[A-Za-z0-9._~+/-]+=*")
 """RFC 6750, section 2.1."""
@@ -165,7 +164,7 @@ class RegistryAccessControl:
 
         return self._ask_any_broker(authenticate_at)
 
-    def _ask_any_broker(self, ask: Callable[[ProcessInfo], T]) -> T:
+    def _ask_any_broker[T](self, ask: Callable[[ProcessInfo], T]) -> T:
         """Call `ask` for one running broker after another, and return the first result. Raises
         RegistryError when no broker responds."""
         why = "no broker runs"

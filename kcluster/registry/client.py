@@ -21,7 +21,7 @@ import ssl
 import time
 from collections.abc import Callable
 from random import Random
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 from urllib.parse import quote, unquote, urlsplit
 
 import msgspec
@@ -60,8 +60,6 @@ REFERENCED_BYTES_MAX: Final = 16 << 20
 """How many schemas, and how much of their text, are fetched for the references of one schema."""
 
 MEDIA_TYPE: Final = "application/vnd.schemaregistry.v1+json"
-
-T = TypeVar("T")
 
 
 class SchemaReference(msgspec.Struct, frozen=True):
@@ -315,7 +313,7 @@ class RegistryClient:
         """Send `body` as JSON, and return the JSON of the response. `path` begins with a slash."""
         return self.request_as(object, method, path, body)
 
-    def request_or_none(
+    def request_or_none[T](
         self, kind: type[T], method: str, path: str, body: object = None
     ) -> T | None:
         """Send a request as `request_as` does, but return None if the registry responds with
@@ -325,7 +323,7 @@ class RegistryClient:
         except NotInRegistry:
             return None
 
-    def request_as(self, kind: type[T], method: str, path: str, body: object = None) -> T:
+    def request_as[T](self, kind: type[T], method: str, path: str, body: object = None) -> T:
         """Send `body` as JSON, and decode the response as the type `kind`."""
         content = None if body is None else msgspec.json.encode(body)
         response = self._send_with_retries(method, path, content)
@@ -335,7 +333,7 @@ class RegistryClient:
             why = printable(f"its response to {method} {path} cannot be read: {error}")
         raise RegistryUnreachable(f"{self.url} does not respond like a schema registry", why)
 
-    def fetch_all_pages(self, kind: type[list[T]], path: str) -> tuple[list[T], bool]:
+    def fetch_all_pages[T](self, kind: type[list[T]], path: str) -> tuple[list[T], bool]:
         """Fetch a list page by page.
 
         A registry may cut off a response, as Confluent's does with `/schemas` after 1,000 items.
@@ -465,7 +463,7 @@ class RegistryClient:
         hint = ""
         try:
             failure = msgspec.json.decode(result, type=_ErrorResponse)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             failure = _ErrorResponse(status)
         why = failure.message or f"HTTP status {status}, {response.reason}"
         header = response.getheader

@@ -12,7 +12,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, field
 from http import HTTPStatus
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import parse_qsl, unquote
 
 import msgspec
@@ -40,8 +40,6 @@ _NOT_FOLLOWED: Final = (
     "referenceFormat", "resourceType", "ruleType",
 )  # fmt: skip
 """The parameters in `rest/resources` of Confluent's registry that have no effect here."""
-
-T = TypeVar("T")
 
 
 def unsupported_error(what: str) -> RegistryError:
@@ -109,7 +107,7 @@ class RestRequest:
             names.append(f"format={form}")
         return names
 
-    def paginate(self, items: list[T]) -> list[T]:
+    def paginate[T](self, items: list[T]) -> list[T]:
         """Return the part of a list that the parameters `offset` and `limit` select. A limit below
         1 means no limit."""
         try:
@@ -206,7 +204,7 @@ class RestRequest:
             raise RegistryError(RegistryErrorCode.INVALID_SUBJECT, f"A subject has {rule}.")
         return subject
 
-    def _decode_body(self, kind: type[T]) -> T:
+    def _decode_body[T](self, kind: type[T]) -> T:
         try:
             return msgspec.json.decode(self.body.removeprefix(b"\xef\xbb\xbf") or b"{}", type=kind)
         except msgspec.ValidationError as error:

@@ -57,7 +57,7 @@ def _parse_http_date(date: str | None) -> float | None:
     try:
         parts = email.utils.parsedate_tz(date)
         return email.utils.mktime_tz(parts) if parts else None
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

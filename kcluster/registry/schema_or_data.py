@@ -27,7 +27,7 @@ def is_example_data(text: str, *, expects_schema: bool) -> bool:
     text = text.lstrip()
     try:
         value, _ = json.JSONDecoder(strict=False).raw_decode(text)  # JSON Lines has more values.
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         keys = set(re.findall(r'"([^"]{1,100})"\s*:', text))
         marks = {"$schema", *_CERTAIN.split(), *_LIKELY.split()}
         return text.startswith("[") or bool(keys and not keys & marks)

@@ -91,7 +91,7 @@ def serve(
             try:
                 connection, _ = accept_connection(key.data)
                 threading.Thread(target=serve_and_release, args=(connection,), daemon=True).start()
-            except (OSError, RuntimeError):
+            except OSError, RuntimeError:
                 # The client has left, or the process has no descriptor or thread to spare.
                 free.release()
                 time.sleep(0.01)

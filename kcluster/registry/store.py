@@ -16,7 +16,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from kcluster.client.admin import Admin, connect_admin
 from kcluster.client.runners.runner import Deadline
@@ -41,7 +41,6 @@ KNOWN_AGAIN_MS while the last attempt to reach them has failed."""
 
 RETRY_S: Final = 0.02
 
-T = TypeVar("T")
 Decide = Callable[[Subjects], RouteResult]
 
 _log = logging.getLogger("kcluster.registry")
@@ -178,7 +177,7 @@ class SchemaStore:
         for description in damage:
             _log.warning("the registry skips a part of %s, %s", TOPIC, description)
 
-    def _run_operation(self, operation: Operation[T], deadline: Deadline) -> T:
+    def _run_operation[T](self, operation: Operation[T], deadline: Deadline) -> T:
         try:
             if deadline.is_over:
                 raise _timeout_error()

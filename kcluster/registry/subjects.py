@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from msgspec.json import decode
@@ -32,10 +32,6 @@ LEVELS: Final = (
 )
 
 MODES: Final = ("READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT")
-
-K = TypeVar("K")
-M = TypeVar("M")
-V = TypeVar("V")
 
 
 class Subjects:
@@ -226,7 +222,7 @@ class Subjects:
         return shared if shared == "READONLY_OVERRIDE" else self.modes.get(subject, shared)
 
 
-def _discard_from_index(index: dict[K, dict[M, V]], key: K, member: M) -> None:
+def _discard_from_index[K, M, V](index: dict[K, dict[M, V]], key: K, member: M) -> None:
     members = index.get(key, {})
     members.pop(member, None)
     if not members:

@@ -71,7 +71,7 @@ DEPOSED_WITHIN_MS: Final = 2500
 FULL_WITHIN_MS: Final = 3000
 WRITES_WITHIN_MS: Final = 800
 
-FaultSteps = Generator[int, None, None]
+FaultSteps = Generator[int]
 """A sequence of faults. It yields how many ms to wait before the next step."""
 
 

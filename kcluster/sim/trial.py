@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import PurePath
-from typing import Self
+from typing import Any, Self
 
 import msgspec
 
@@ -127,7 +127,9 @@ def run(
     Raises UsageError when the trial has invalid values."""
     mutant = find_mutant(trial.mutant) if trial.mutant else None
     skipped = NumberRanges.parse(trial.without)
-    options = mutant.client_counts._asdict() | {"is_for_mutant": True} if mutant is not None else {}
+    options: dict[str, Any] = {}
+    if mutant is not None:
+        options.update(mutant.client_counts._asdict(), is_for_mutant=True)
     if trial.share_groups is not None:
         options["share_groups"] = trial.share_groups
     if trial.streams_groups is not None:

@@ -160,7 +160,7 @@ def read_cluster(directory: Path) -> ClusterFile | None:
     path = directory / "cluster.json"
     try:
         data = path.read_bytes()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         if _has_lost_cluster_file(directory):
             why = "the directory still has the data of a cluster"
             raise UsageError(f"{path} is missing", why, _repair_hint(path)) from None
@@ -198,7 +198,7 @@ def _repair_hint(path: Path) -> str:
     try:
         cluster = _DECODER.decode((directory / SETTINGS_COPY).read_bytes())
         effect = "which restores the settings of the last start"
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         cluster = _strictest_cluster_file(directory)
         effect = (
             "which turns off retention and compaction and turns on --auth scram and --acls, because"

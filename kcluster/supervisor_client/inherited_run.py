@@ -37,7 +37,7 @@ def read_inherited_run() -> InheritedRun | None:
     """Return the value of `RUN_VARIABLE`, or None if no command of kcluster has set it."""
     try:
         return msgspec.json.decode(os.environ[RUN_VARIABLE], type=InheritedRun)
-    except (KeyError, msgspec.DecodeError):
+    except KeyError, msgspec.DecodeError:
         return None
 
 

@@ -31,7 +31,7 @@ def is_json_document(lines: Sequence[bytes]) -> bool:
         _, end = json.JSONDecoder().raw_decode(text)
     except json.JSONDecodeError as error:
         return error.pos == len(text) or error.msg.startswith("Unterminated string")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return "\n" in text[:end]
 

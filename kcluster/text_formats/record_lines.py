@@ -25,7 +25,7 @@ def normalize_encoding(name: str) -> str:
     try:
         codec = codecs.lookup(normalized_name)
         "".encode(codec.name)  # LookupError for codecs that are not for text, such as base64
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         raise InvalidInput(
             f"there is no encoding {name!r}",
             "choose from auto, binary (unchanged bytes), utf-8, utf-16, windows-1252, latin-1,"

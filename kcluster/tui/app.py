@@ -10,7 +10,6 @@ import signal
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from textual import events
 from textual.app import App, ComposeResult
@@ -50,8 +49,6 @@ WHEEL = 3
 """The number of rows by which the mouse wheel moves."""
 NAME_MAX = 100
 """The maximum length of a screenshot's file name."""
-
-T = TypeVar("T")
 
 
 class Top(App[str]):
@@ -233,7 +230,7 @@ class Top(App[str]):
     def show_dialog(self, dialog: Dialog) -> None:
         self.dialog = dialog
 
-    def run_in_thread(self, function: Callable[[], T], on_result: Callable[[T], object]) -> None:
+    def run_in_thread[T](self, function: Callable[[], T], on_result: Callable[[T], object]) -> None:
         show_error = partial(self.view.show_note, style="bad")
         run_in_thread(function, on_result, show_error, self.call_in_event_loop)
 

@@ -12,7 +12,7 @@ import functools
 import shlex
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -28,7 +28,6 @@ from kcluster.tui.watch_feed import error_text
 if TYPE_CHECKING:
     from kcluster.tools.chaos.reports.report import LoadReport
 
-T = TypeVar("T")
 
 TOPIC: Final = DEFAULT_TOPIC
 FIGURES_S: Final = 0.4
@@ -75,7 +74,7 @@ class PageFetchThread(threading.Thread):
         page.close_connections()
 
 
-def run_in_thread(
+def run_in_thread[T](
     function: Callable[[], T],
     on_result: Callable[[T], object],
     on_error: Callable[[str], object],

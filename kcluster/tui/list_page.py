@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
-from typing import ClassVar, Generic, TypeVar
+from typing import ClassVar
 
 from kcluster.tui.page import Page, PageHost
 from kcluster.tui.widgets.dialog import filter_prompt
 from kcluster.tui.widgets.lines import Line, clean, draw_box, fit_line
 
-R = TypeVar("R")
 
-
-class ListPage(Page, Generic[R]):
+class ListPage[R](Page):
     """The base class of pages with a list. The cursor stays on its row when rows are added, removed
     or reordered."""
 

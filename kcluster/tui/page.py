@@ -6,7 +6,7 @@ Each page is one file in `pages/`: a class with its keys, its lines and its feed
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Protocol
 
 from kcluster.observe.diagnosis.steps import Step
 from kcluster.observe.snapshot import PartitionStatus
@@ -20,8 +20,6 @@ if TYPE_CHECKING:  # The first picture needs no action, and so no operation of `
 
 FAR = 10**9
 """The number of rows by which the keys Home and End move."""
-
-T = TypeVar("T")
 
 
 class PageHost(Protocol):
@@ -55,7 +53,7 @@ class PageHost(Protocol):
     def take_step(self, step: Step) -> None:
         """Take a step of the way back. Ask first if it takes a broker down."""
 
-    def run_in_thread(self, function: Callable[[], T], on_result: Callable[[T], object]) -> None:
+    def run_in_thread[T](self, function: Callable[[], T], on_result: Callable[[T], object]) -> None:
         """Call `function` in a thread, and `on_result` with its result in the event loop. An error
         of kcluster is shown in the last line."""
 

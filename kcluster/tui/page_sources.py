@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from kcluster.processes.datadir.journal import read_events
 from kcluster.supervisor_client.control import BusClient, ControlClient
@@ -19,8 +19,6 @@ if TYPE_CHECKING:
 READING_SHARE: Final = 20
 """Limits the time spent reading the journal: after a read, the next read waits this many times as
 long as the last read took."""
-
-T = TypeVar("T")
 
 
 class PageConnections:
@@ -48,7 +46,7 @@ class PageConnections:
         self._admin = self._processes = None
 
 
-class CachedJournalSummary(Generic[T]):
+class CachedJournalSummary[T]:
     """A value that is computed from all stored events, and again after a relevant new event."""
 
     def __init__(

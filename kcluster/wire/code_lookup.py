@@ -5,14 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from enum import IntEnum
-from typing import TypeVar
 
 from kcluster.basics.wording import similar_spellings
 from kcluster.errors import ErrorCode, InvalidInput
 from kcluster.wire.apis import APIS
 from kcluster.wire.bus.request_fault import EXAMPLE
-
-E = TypeVar("E", bound=IntEnum)
 
 
 def api_key(text: str) -> int:
@@ -28,7 +25,7 @@ def error_code(text: str) -> int:
     return _find_code("error", text, codes)
 
 
-def parse_enum_member(kind: type[E], noun: str, text: str, example: str) -> E:
+def parse_enum_member[E: IntEnum](kind: type[E], noun: str, text: str, example: str) -> E:
     """The member of an enumeration that a user names: DESCRIBE_CONFIGS, `describe-configs`,
     `DescribeConfigs` or 10. Raises UsageError for any other text. `noun` is what the members are,
     and `example` is a command line that names a member."""

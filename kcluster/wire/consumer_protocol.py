@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable
-from typing import Annotated, Any, ClassVar, Final, TypeVar
+from typing import Annotated, Any, ClassVar, Final
 
 from kcluster.basics.partitions import TopicPartition, partitions_by_topic
 from kcluster.errors import RemoteProtocolError
@@ -142,10 +142,7 @@ def user_data_of(assignment: bytes) -> bytes:
     return _decode_versioned(ConsumerProtocolAssignment, assignment).user_data or b""
 
 
-M = TypeVar("M", bound=Message)
-
-
-def _decode_versioned(cls: type[M], data: bytes) -> M:
+def _decode_versioned[M: Message](cls: type[M], data: bytes) -> M:
     if len(data) < _PREFIX.size:
         raise RemoteProtocolError(f"{cls.__name__} of {len(data)} bytes")
     [version] = _PREFIX.unpack_from(data)

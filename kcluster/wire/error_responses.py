@@ -15,7 +15,7 @@ from __future__ import annotations
 import copy
 import functools
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from kcluster.wire.acl import Resource
 from kcluster.wire.apis import ADD_PARTITIONS_TO_TXN, APIS, FETCH, METADATA
@@ -26,8 +26,6 @@ from kcluster.wire.codec.types import HIGHEST
 IsSelected = Callable[[Struct], bool]
 """Whether an error is meant for this topic of a request or a response."""
 
-S = TypeVar("S", bound=Struct)
-M = TypeVar("M", bound=Message)
 
 _NAMES: Final = (
     "name",
@@ -266,7 +264,9 @@ def split_request(
     return selected, others if has_others else None
 
 
-def split_entries(struct: S, path: str, is_selected: Callable[[Any], bool]) -> tuple[S, S]:
+def split_entries[S: Struct](
+    struct: S, path: str, is_selected: Callable[[Any], bool]
+) -> tuple[S, S]:
     """Split one list of a struct. Return two copies of the struct: the first has only the selected
     entries in that list, and the second only the others.
 
@@ -328,7 +328,7 @@ def request_positions(request: Message) -> dict[str | bytes, int]:
     return positions
 
 
-def sort_results(response: M, order: Mapping[str | bytes, int]) -> M:
+def sort_results[M: Message](response: M, order: Mapping[str | bytes, int]) -> M:
     """Sort the results in a response into the order of the request's entries. `order` is the
     result of `request_positions`."""
 

@@ -492,7 +492,7 @@ class Bus:
     ) -> MessageReceived | None:
         try:
             envelope = DECODER.decode(head)
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             self.counts.malformed += 1
             return None
         if envelope.target != self.id or envelope.target_epoch not in (0, self.incarnation):

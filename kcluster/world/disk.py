@@ -141,7 +141,7 @@ class RealDisk:
         try:
             file = self.open(path)
             return os.pread(file.fd, size, position)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return b""
         except OSError as error:
             raise DiskError(error.errno or errnos.EIO, path, "read") from error
@@ -149,7 +149,7 @@ class RealDisk:
     def size(self, path: str) -> int:
         try:
             status = os.stat(self._prefix + path)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return -1
         except OSError as error:
             raise DiskError(error.errno or errnos.EIO, path, "stat") from error
@@ -159,7 +159,7 @@ class RealDisk:
         """The names in a directory, also temporary files (`*.tmp`) that an earlier process left."""
         try:
             return sorted(os.listdir(self._prefix + directory))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return []
         except OSError as error:
             raise DiskError(error.errno or errnos.EIO, directory, "list") from error
@@ -548,7 +548,7 @@ def delete_tree(path: str) -> None:
         return
     except FileNotFoundError:
         return
-    except (IsADirectoryError, PermissionError):
+    except IsADirectoryError, PermissionError:
         # macOS returns EPERM for a directory.
         if not os.path.isdir(path):
             raise

@@ -11,7 +11,7 @@ import heapq
 import itertools
 from collections.abc import Callable, Sequence
 from random import Random
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -26,8 +26,6 @@ a network whose buffers are full. A single message may be larger."""
 LINKS_MAX: Final = 1_000
 """The links that are remembered, as clients on the bus come and go."""
 
-T = TypeVar("T")
-
 
 class FaultedMessageCounts(msgspec.Struct):
     """The number of messages that faults have affected."""
@@ -39,7 +37,7 @@ class FaultedMessageCounts(msgspec.Struct):
     """Lost because too many were waiting."""
 
 
-class _FaultyLink(Generic[T]):
+class _FaultyLink[T]:
     """The faults and the delayed messages of the connection to or from one other process or
     client."""
 
@@ -53,7 +51,7 @@ class _FaultyLink(Generic[T]):
         self.timer: Cancellable | None = None
 
 
-class LinkFaults(Generic[T]):
+class LinkFaults[T]:
     def __init__(self, loop: Loop, deliver: Callable[[T], None]) -> None:
         """Create the fault injection for one direction of messages, without any faults yet.
 

@@ -523,7 +523,7 @@ def boot_id(*, portable: bool = False) -> str:
             check=True,
             timeout=5,
         )
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return ""
     return completed.stdout.strip()
 

@@ -155,7 +155,7 @@ def is_suspended(pid: int, *, portable: bool = False) -> bool:
     if not portable:
         try:
             return _stat_fields(pid)[0] in ("T", "t")
-        except (OSError, IndexError):
+        except OSError, IndexError:
             if IS_LINUX:
                 return False
     return bool(psutil_queries.is_suspended(pid))
@@ -196,10 +196,9 @@ def await_suspended(pid: int, timeout_s: float = math.inf) -> bool:
 
 
 def _has_active_thread(pid: int) -> bool:
-    if hasattr(os, "waitid"):  # macOS lacks it before Python 3.13
-        with contextlib.suppress(ChildProcessError):
-            options = os.WSTOPPED | os.WEXITED | os.WNOWAIT | os.WNOHANG
-            return os.waitid(os.P_PID, pid, options) is None
+    with contextlib.suppress(ChildProcessError):
+        options = os.WSTOPPED | os.WEXITED | os.WNOWAIT | os.WNOHANG
+        return os.waitid(os.P_PID, pid, options) is None
     # An unknown state ends the wait too. macOS suspends the process before `kill` returns (xnu:
     # `psignal_internal` in kern_sig.c).
     return bool(psutil_queries.is_active(pid))
@@ -211,7 +210,7 @@ def rss_bytes(pid: int, *, portable: bool = False) -> int:
         try:
             pages = _read_proc_file(pid, "statm").split()[1]
             return int(pages) * os.sysconf("SC_PAGE_SIZE")
-        except (OSError, IndexError, ValueError):
+        except OSError, IndexError, ValueError:
             if IS_LINUX:
                 return 0
     return psutil_queries.rss_bytes(pid) or 0
@@ -224,7 +223,7 @@ def cpu_ms(pid: int, *, portable: bool = False) -> int:
         try:
             ticks = sum(map(int, _stat_fields(pid)[11:13]))
             return ticks * 1000 // os.sysconf("SC_CLK_TCK")
-        except (OSError, IndexError, ValueError):
+        except OSError, IndexError, ValueError:
             if IS_LINUX:
                 return 0
     return int((psutil_queries.cpu_time_s(pid) or 0) * 1000)

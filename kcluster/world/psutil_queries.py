@@ -10,13 +10,10 @@ import functools
 import socket
 from collections.abc import Callable
 from types import ModuleType
-from typing import Concatenate, NamedTuple, ParamSpec, TypeVar
-
-P = ParamSpec("P")
-T = TypeVar("T")
+from typing import Concatenate, NamedTuple
 
 
-def _query(function: Callable[Concatenate[ModuleType, P], T]) -> Callable[P, T | None]:
+def _query[**P, T](function: Callable[Concatenate[ModuleType, P], T]) -> Callable[P, T | None]:
     """Pass psutil to the function as its first argument, and turn each exception into None.
 
     psutil raises more than the errors that it documents. On macOS, version 7.2.2 raises

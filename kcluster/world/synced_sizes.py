@@ -64,7 +64,7 @@ class SyncedSizes:
         try:
             record = os.pread(self._fd, _RECORD.size, _slot_position(key))
             stored_key, size = _RECORD.unpack(record)
-        except (OSError, struct.error):  # The table may end before this record.
+        except OSError, struct.error:  # The table may end before this record.
             return WHOLE
         return size if stored_key == key else WHOLE
 

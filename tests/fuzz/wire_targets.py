@@ -196,7 +196,7 @@ def bus_message(data: bytes) -> None:
         case 2:
             try:
                 asked = msgspec.msgpack.decode(frame, type=control.NumberedRequest)
-            except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+            except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
                 return
             assert msgspec.msgpack.decode(
                 msgspec.msgpack.encode(asked), type=control.NumberedRequest

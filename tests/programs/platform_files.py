@@ -13,7 +13,7 @@ from importlib.resources import files
 from pathlib import Path
 from types import SimpleNamespace
 
-OLDEST_PYTHON = 3, 11
+OLDEST_PYTHON = 3, 14
 
 
 def declarations(body: list[ast.stmt], platform: str) -> Iterator[ast.stmt]:

@@ -6,7 +6,7 @@ It sends one request at a time, and repeats none.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 from kcluster.basics.addresses import format_address
 from kcluster.client.security.settings import ClientSecurity
@@ -18,8 +18,6 @@ from kcluster.wire.codec.message import Message, decode
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 
 FRAME_BYTES_MAX: Final = 64 << 20
-
-R = TypeVar("R", bound=Message)
 
 
 class Connection:
@@ -40,7 +38,7 @@ class Connection:
     def close(self) -> None:
         self.socket.close()
 
-    def ask(self, request: Message, response: type[R], version: int | None = None) -> R:
+    def ask[R: Message](self, request: Message, response: type[R], version: int | None = None) -> R:
         """Send `request` and return the response, by default in the highest version that both sides
         support."""
         if version is None:

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
-T = TypeVar("T")
 
-
-def quick_first(values: Iterable[T], quick: int, others: str = "long") -> list[Any]:
+def quick_first[T](values: Iterable[T], quick: int, others: str = "long") -> list[Any]:
     """Return values for `parametrize`. Those after the first `quick` go into the suite `others`."""
     mark = getattr(pytest.mark, others)
     return [

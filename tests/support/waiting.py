@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 TIMEOUT_S = 50
 """It is below the time limit of a test, so that a failure names the condition."""
 PAUSE_MAX_S = 0.1
 
 
-def wait_until(
+def wait_until[T](
     find: Callable[[], T],
     what: str | Callable[[], object] = "the condition",
     timeout_s: float = TIMEOUT_S,

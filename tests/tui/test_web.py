@@ -219,4 +219,4 @@ def test_without_the_extra_the_error_says_how_to_get_it(monkeypatch: pytest.Monk
     monkeypatch.setattr(importlib.util, "find_spec", lambda name: None)
     with pytest.raises(UsageError) as refused:
         top_web.serve_web_tui("dev", None, None, is_read_only=False)
-    assert refused.value.hint.endswith(" 'aiohttp>=3.10,<4' 'textual-serve>=1.1.3,<2'")
+    assert refused.value.hint.endswith(" 'aiohttp>=3.13,<4' 'textual-serve>=1.1.3,<2'")

@@ -16,7 +16,7 @@ from kcluster.core.turn import Request, Turn
 
 pytestmark = [
     pytest.mark.skipif(
-        sys.version_info[:2] != (3, 11), reason="other versions of Python count calls differently"
+        sys.version_info[:2] != (3, 14), reason="other versions of Python count calls differently"
     ),
     pytest.mark.skipif(not hasattr(select, "epoll"), reason="this system has no epoll"),
 ]

@@ -6,7 +6,7 @@ import ipaddress
 from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from itertools import product
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -33,8 +33,6 @@ ADD: Final = "kcluster acl add --allow-principal User:alice --operation read --t
 CONSUMER: Final = (
     "kcluster acl add --allow-principal User:alice --consumer --topic orders --group billing"
 )
-
-Host = TypeVar("Host", bound=str | None)
 
 
 class AclOptions(msgspec.Struct, kw_only=True):
@@ -73,7 +71,9 @@ class AclOptions(msgspec.Struct, kw_only=True):
         """The operations of --operation. One string can have several, separated by commas."""
         return [parse_operation(name) for text in self.operations for name in text.split(",")]
 
-    def access_entries(self, any_host: Host) -> list[tuple[str, str | Host, Permission]]:
+    def access_entries[Host: str | None](
+        self, any_host: Host
+    ) -> list[tuple[str, str | Host, Permission]]:
         """Return a (principal, host, permission) tuple for each allowed or denied principal and
         each of its hosts. `any_host` is used if the options name no host."""
         sides = (

@@ -119,5 +119,5 @@ def _is_in_foreground() -> bool:
     """Whether this process runs in the foreground of a terminal."""
     try:
         return os.tcgetpgrp(sys.stdin.fileno()) == os.getpgrp()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False

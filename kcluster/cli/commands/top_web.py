@@ -66,7 +66,7 @@ def open_listening_socket(host: str, port: int, *, is_read_only: bool) -> socket
     """
     try:
         infos = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         what = f"--host {host!r} is neither an IP address nor a known name"
         why = "it is an address of this machine, without a port; 0.0.0.0 stands for all of them"
         raise InvalidInput(what, why, "kcluster top --web --read-only --host 0.0.0.0") from None

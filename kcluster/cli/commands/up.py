@@ -210,6 +210,8 @@ def up(
     requester = None
     if fresh:
         requester = project_guard.describe_command_line(context, cluster, data_dir(cluster, dir))
+    arguments = cluster_arguments(context)
+    arguments.update(port=port, auth="none" if no_auth else auth)
     spec = ClusterSpec(
         name=cluster,
         reader="up",
@@ -232,7 +234,7 @@ def up(
         typed_configs=parse_settings(option_defaults.typed_broker_configs(context)).keys(),
         unset=unset or (),
         is_for_image=for_image,
-        **cluster_arguments(context) | {"port": port, "auth": "none" if no_auth else auth},
+        **arguments,
     )
     if dry_run:
         from kcluster.cli.reports.start_plan import print_plan

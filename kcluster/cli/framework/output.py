@@ -265,7 +265,7 @@ def format_time(wall_ms: int | None) -> str | None:
         return None
     try:
         clock = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(wall_ms // 1000))
-    except (OverflowError, ValueError, OSError):  # the time comes from damaged bytes
+    except OverflowError, ValueError, OSError:  # the time comes from damaged bytes
         return str(wall_ms)
     return f"{clock}.{wall_ms % 1000:03d}"
 

@@ -26,7 +26,7 @@ from collections.abc import Callable, Container, Iterable, Iterator
 from contextlib import AbstractContextManager
 from pathlib import Path
 from types import EllipsisType, UnionType
-from typing import Annotated, Any, Final, NamedTuple, TypeVar
+from typing import Annotated, Any, Final, NamedTuple
 
 import typer
 
@@ -50,10 +50,8 @@ config files and environment variables. The last name is the one that kcluster p
 
 TYPED: Final = "COMMANDLINE"
 
-T = TypeVar("T")
 
-
-def option(usage: str, help: str, default: T | EllipsisType | None = None, **more: Any) -> T:
+def option[T](usage: str, help: str, default: T | EllipsisType | None = None, **more: Any) -> T:
     """Declare an option. `usage` has its names and its metavar, such as "-n, --count N". With the
     default `...`, it is required. `more` has further arguments of `typer.Option`."""
     words = usage.replace(", ", " ").split()
@@ -72,7 +70,7 @@ def shared_option(usage: str, help: str, **more: Any) -> Any:
     return option(usage, help, default=..., **more)
 
 
-def argument(metavar: str, help: str, default: T | EllipsisType = ...) -> T:
+def argument[T](metavar: str, help: str, default: T | EllipsisType = ...) -> T:
     """Declare an argument, which is required unless it has a default. With the metavar "", `--help`
     shows the name of the parameter."""
     return typing.cast(T, typer.Argument(default, metavar=metavar or None, help=help))

@@ -119,7 +119,7 @@ class CommandTree(NamedTuple):
         try:
             params = command.make_context(command.name, rest).params
             parse_process_ids(params.get("ids") or str(params.get("id") or "").split(), ())
-        except (ClickException, UsageError):
+        except ClickException, UsageError:
             return False
         needed = traits_of(command).needs_one_of
         return not needed or any(params[name] for name in needed)
@@ -350,7 +350,7 @@ def _with_confirm_option(name: Words, rest: Words, context: Any) -> Words:
     rest = words_of([part for part in parts if part.words[0] not in CONFIRMING])
     try:
         params = context.command.make_context(name[-1], list(rest), context.parent).params
-    except (ClickException, UsageError):
+    except ClickException, UsageError:
         return [*name, "--help"]
     if params["confirm"] is not None:
         return [*name, *rest]

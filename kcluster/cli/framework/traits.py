@@ -10,9 +10,7 @@ What has to be known before the command's module is imported is in `command_hint
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, NamedTuple, TypeVar
-
-Function = TypeVar("Function", bound=Callable[..., Any])
+from typing import Any, NamedTuple
 
 
 class CommandTraits(NamedTuple):
@@ -53,7 +51,7 @@ class CommandTraits(NamedTuple):
         return self.only_reads or bool(values.get(self.only_reads_with))
 
 
-def traits(**fields: Any) -> Callable[[Function], Function]:
+def traits[Function: Callable[..., Any]](**fields: Any) -> Callable[[Function], Function]:
     """Return a decorator that gives a command's function the `CommandTraits` with these fields."""
 
     def attach_traits(function: Function) -> Function:

@@ -20,7 +20,7 @@ def check_health(path: str = STARTED) -> int:
     with socket.socket(socket.AF_UNIX) as connection:
         try:
             connection.connect(path)
-        except (FileNotFoundError, ConnectionRefusedError):
+        except FileNotFoundError, ConnectionRefusedError:
             print("the cluster has not started")  # noqa: T201 - for Docker
             return 1
         response = connection.recv(RESPONSE_BYTES_MAX, socket.MSG_WAITALL)

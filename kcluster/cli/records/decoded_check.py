@@ -54,5 +54,5 @@ def _is_same_json(first: bytes, second: bytes) -> bool:
     """A tool such as jq may have changed the spaces, the escapes and the order of the fields."""
     try:
         return first == second or bool(json.loads(first) == json.loads(second))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False

@@ -57,7 +57,7 @@ def run(arguments: Arguments) -> int:
         timeout_ms = arguments.integer("--timeout")
         with open_admin(arguments, TIMEOUT_MS if timeout_ms is None else timeout_ms) as admin:
             ACTIONS[arguments.action](admin, arguments)
-    except (InvalidOffsets, ClusterElsewhere):
+    except InvalidOffsets, ClusterElsewhere:
         raise
     except KclusterError as error:
         cause = tables.explain(error)

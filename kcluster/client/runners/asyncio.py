@@ -14,7 +14,7 @@ import asyncio
 import concurrent.futures
 import contextlib
 import threading
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from kcluster.basics import clock
 from kcluster.basics.forks import used_after_fork_error
@@ -29,8 +29,6 @@ from kcluster.client.runners.runner import CALLBACKS, ClientRunner, Waiting
 from kcluster.client.transport.connect import connection_error
 from kcluster.client.transport.tcp import TcpTransport
 from kcluster.errors import AuthenticationFailed
-
-T = TypeVar("T")
 
 TURN_S: Final = 0.005
 """After this time, a coroutine lets the event loop run although it has nothing to wait for."""
@@ -75,7 +73,7 @@ class AsyncRunner(ClientRunner):
             raise
 
     @mark_interrupt_shielded
-    async def _run(self, generator: Waiting[T]) -> T:
+    async def _run[T](self, generator: Waiting[T]) -> T:
         wrap_signal_handlers()
         try:
             while True:

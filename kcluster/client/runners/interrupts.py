@@ -25,14 +25,11 @@ import weakref
 from collections.abc import Callable, Iterable
 from signal import SIGHUP, SIGINT, SIGTERM
 from types import CodeType, FrameType
-from typing import Any, Final, NamedTuple, Protocol, TypeVar, cast
+from typing import Any, Final, NamedTuple, Protocol, cast
 
 from kcluster.basics import clock
 from kcluster.basics.signals import ENDING_SIGNALS
 from kcluster.client.argument_checks import ArgumentChecker
-
-F = TypeVar("F", bound=Callable[..., Any])
-T = TypeVar("T")
 
 HELD_S_MAX: Final = 1.0
 """Once a handler has been deferred for this long, the next signal runs its handler at once."""
@@ -70,7 +67,7 @@ _interruptions = 0
 # --- shields
 
 
-def mark_interrupt_shielded(function: F) -> F:
+def mark_interrupt_shielded[F: Callable[..., Any]](function: F) -> F:
     """Decorate a function, so that signal handlers are deferred while it runs.
 
     The function has to call `end_interrupt_deferral` at its end if HELD is not empty.
@@ -80,7 +77,9 @@ def mark_interrupt_shielded(function: F) -> F:
     return function
 
 
-def defers_interrupts(method: F, arguments: ArgumentChecker | None = None) -> F:
+def defers_interrupts[F: Callable[..., Any]](
+    method: F, arguments: ArgumentChecker | None = None
+) -> F:
     """Decorate a method or a coroutine, so that Ctrl-C is deferred until it waits or returns.
 
     If a deferred handler raises an exception in place of the result of a method `name`, the result
@@ -123,13 +122,13 @@ def defers_interrupts(method: F, arguments: ArgumentChecker | None = None) -> F:
     )
 
 
-def checked_and_shielded(method: F) -> F:
+def checked_and_shielded[F: Callable[..., Any]](method: F) -> F:
     """Decorate a public client method, so that its arguments are checked and Ctrl-C is
     deferred (`defers_interrupts`)."""
     return defers_interrupts(method, ArgumentChecker(method, method.__name__, has_self=True))
 
 
-def end_interrupt_deferral(result: T, give_back: Callable[[T], None] | None = None) -> T:
+def end_interrupt_deferral[T](result: T, give_back: Callable[[T], None] | None = None) -> T:
     """End a function that is `mark_interrupt_shielded`: run the deferred handlers, and return the
     function's result.
 
@@ -172,7 +171,7 @@ def _run_handler(handler: Handler, number: int, frame: FrameType | None) -> None
     _interruptions -= 1
 
 
-def run_user_callbacks(calls: Iterable[tuple[Callable[[T], object], T]]) -> None:
+def run_user_callbacks[T](calls: Iterable[tuple[Callable[[T], object], T]]) -> None:
     """Call each callback of the program with its argument. Ctrl-C can interrupt them."""
     for callback, argument in calls:
         callback(argument)

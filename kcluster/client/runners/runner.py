@@ -13,7 +13,7 @@ Each method that waits is a generator that yields the longest time to wait:
 from __future__ import annotations
 
 from collections.abc import Callable, Generator
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from kcluster.basics import clock
 from kcluster.basics.forks import ProcessBound, watch_for_fork
@@ -27,9 +27,8 @@ if TYPE_CHECKING:
 
     from kcluster.client_core.admin import AdminCore, Operation
 
-T = TypeVar("T")
 
-Waiting = Generator[float, None, T]
+type Waiting[T] = Generator[float, None, T]
 """The return type of a client method that waits.
 
 It yields the longest time to wait, in ms, and is continued when something has happened or that time
@@ -116,7 +115,7 @@ class ClientRunner(ProcessBound):
     def _now_ms(self) -> int:
         return self._driver.now_ms()
 
-    def _wait_for_operation(
+    def _wait_for_operation[T](
         self, admin: AdminCore, operation: Operation[T], timeout_ms: int
     ) -> Waiting[T]:
         """Run an operation, and return its result or raise its error."""

@@ -21,7 +21,7 @@ from __future__ import annotations
 import queue
 import threading
 import weakref
-from typing import Final, TypeVar
+from typing import Final
 
 from kcluster.basics.forks import used_after_fork_error
 from kcluster.client.runners import interrupts
@@ -33,8 +33,6 @@ from kcluster.client.runners.interrupts import (
 )
 from kcluster.client.runners.runner import CALLBACKS, ClientRunner, Waiting
 from kcluster.errors import InvalidInput, UsageError
-
-T = TypeVar("T")
 
 QUIET_MS: Final = 20
 """The background thread does network I/O only when no other thread has done any for this time.
@@ -89,7 +87,7 @@ class BlockingRunner(ClientRunner):
 
     # --- threads that are in a method
 
-    def _run(self, generator: Waiting[T]) -> T:
+    def _run[T](self, generator: Waiting[T]) -> T:
         """Run the generator of a waiting client method to its end in this thread, and return its
         result. The caller defers Ctrl-C meanwhile."""
         if self._is_forked_copy:
@@ -315,7 +313,7 @@ class OneThreadAtATimeRunner(BlockingRunner):
         self._thread = threading.RLock()
         """The lock that a thread holds while it uses this consumer."""
 
-    def _run(self, generator: Waiting[T]) -> T:
+    def _run[T](self, generator: Waiting[T]) -> T:
         self._claim_for_thread()
         try:
             return super()._run(generator)
@@ -356,7 +354,7 @@ def _background_loop(client_ref: weakref.ref[BlockingRunner], wakeups: _WakeupQu
     while True:
         client: BlockingRunner | None
         try:
-            client = _next_wakeup(wakeups, wait_s)
+            client = wakeups.get(timeout=wait_s)
         except queue.Empty:
             client = client_ref()
         if client is None or client._is_closed:
@@ -364,14 +362,3 @@ def _background_loop(client_ref: weakref.ref[BlockingRunner], wakeups: _WakeupQu
         wait_s = client._run_background_steps()
         if not client._has_unfinished_work():
             del client
-
-
-def _next_wakeup(wakeups: _WakeupQueue, wait_s: float | None) -> BlockingRunner | None:
-    """Raises queue.Empty after `wait_s`.
-
-    Before Python 3.13, `get` first takes the queue's free lock, and waits for ever if its timeout
-    has passed meanwhile (`_queue_SimpleQueue_get_impl`). So `get_nowait` takes that lock."""
-    try:
-        return wakeups.get_nowait()
-    except queue.Empty:
-        return wakeups.get(timeout=wait_s)

@@ -87,7 +87,7 @@ class TlsSocket(ssl.SSLSocket):
         try:
             while sent < len(view):
                 sent += super().send(view[sent:], flags)
-        except (ssl.SSLWantWriteError, ssl.SSLWantReadError):
+        except ssl.SSLWantWriteError, ssl.SSLWantReadError:
             if not sent:
                 raise BlockingIOError from None
         except OSError as error:
@@ -106,7 +106,7 @@ class TlsSocket(ssl.SSLSocket):
                 received_bytes += count
                 if not count or self.gettimeout() != 0.0:
                     break
-        except (ssl.SSLWantReadError, ssl.SSLWantWriteError):
+        except ssl.SSLWantReadError, ssl.SSLWantWriteError:
             if not received_bytes:
                 raise BlockingIOError from None
         except ssl.SSLError as error:

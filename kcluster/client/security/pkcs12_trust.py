@@ -35,7 +35,7 @@ def has_java_trust_attribute(
     try:
         decrypted = _decrypt_parts(content, password)
         return TRUSTED in content or any(TRUSTED in part for part in decrypted)
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         return any(certificate.friendly_name for certificate in certificates)
 
 

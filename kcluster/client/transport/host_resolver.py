@@ -48,7 +48,7 @@ class HostResolver:
         def resolve_in_thread() -> None:
             try:
                 addresses = _resolve_host(host, port)
-            except (OSError, UnicodeError):  # UnicodeError: a part of the name is empty or too long
+            except OSError, UnicodeError:  # UnicodeError: a part of the name is empty or too long
                 addresses = []
                 self._unknown[host] = clock.monotonic() + FORGET_S
             self._results.append((key, addresses))

@@ -118,7 +118,7 @@ class SecureTcpTransport(TcpTransport):
         except (ssl.SSLWantReadError, ssl.SSLWantWriteError) as want:
             connection.wants_to_write = isinstance(want, ssl.SSLWantWriteError)
             self._update_selector(connection)
-        except (ssl.SSLEOFError, ConnectionError):
+        except ssl.SSLEOFError, ConnectionError:
             # The broker may have failed, so the client tries again.
             self._on_disconnect(connection)
         except OSError as error:

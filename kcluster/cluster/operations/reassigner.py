@@ -8,7 +8,7 @@ because reading the state needs no Kafka client.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -41,8 +41,6 @@ LAG_S: Final = 2
 """How many seconds the metadata may lag behind a change, because it is read from a broker while the
 controller is down."""
 POLL_S: Final = 0.1
-
-T = TypeVar("T")
 
 
 class RefusedReassignment(msgspec.Struct, frozen=True):
@@ -126,7 +124,7 @@ class Reassigner:
         self.control = connections.control
         self.cluster = self.control.name
 
-    def _call_admin(
+    def _call_admin[T](
         self, call: Callable[[Admin], T], failure_message: str, *also_retried: ErrorCode
     ) -> T:
         """Return the result of `call`, which must do no harm when it is repeated.
@@ -357,7 +355,9 @@ class Reassigner:
         }
 
 
-def _retry(call: Callable[[], T], retriable: Collection[int] = (), retry_s: float = RETRY_S) -> T:
+def _retry[T](
+    call: Callable[[], T], retriable: Collection[int] = (), retry_s: float = RETRY_S
+) -> T:
     """Return the result of `call`.
 
     It is repeated for `retry_s` while it raises UsageError, or an ApiError with one of the

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -32,7 +32,6 @@ from kcluster.wire.acl import CLUSTER_NAME, EVERYTHING, Acl, Permission
 if TYPE_CHECKING:
     from kcluster.registry.formats.schema import Schema
 
-T = TypeVar("T", bound=t.ProjectTable)
 
 TOPIC_COMMANDS: Final = frozenset(
     {"create", "ls", "describe", "config", "alter", "delete", "offsets", "trim", "cleanup"}
@@ -199,11 +198,11 @@ class Project:
                         what = f"unknown key {name}"
                         self._require(name in TOPIC_COMMANDS, [key, name], what, why)
 
-    def _parse_named_tables(self, key: str, kind: type[T]) -> dict[str, T]:
+    def _parse_named_tables[T: t.ProjectTable](self, key: str, kind: type[T]) -> dict[str, T]:
         entries = self._raw_tables(key, dict).items()
         return {name: self._parse_table((key, name), values, kind) for name, values in entries}
 
-    def _parse_table_array(self, key: str, kind: type[T]) -> dict[int, T]:
+    def _parse_table_array[T: t.ProjectTable](self, key: str, kind: type[T]) -> dict[int, T]:
         """Return the tables by their positions in the file."""
         entries = enumerate(self._raw_tables(key, list))
         return {index: self._parse_table((key, index), values, kind) for index, values in entries}
@@ -214,7 +213,7 @@ class Project:
         self._require(isinstance(entries, kind), [key], f"{key} has the wrong form", why)
         return entries
 
-    def _parse_table(self, keys: Keys, values: Any, kind: type[T]) -> T:
+    def _parse_table[T: t.ProjectTable](self, keys: Keys, values: Any, kind: type[T]) -> T:
         why = f"it is written as {_toml_heading(str(keys[0]))}"
         self._require(isinstance(values, dict), keys, f"{keys[0]} has the wrong form", why)
         fields = _fields_by_name(kind)

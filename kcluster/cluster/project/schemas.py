@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import TypeVar
 
 from kcluster.cluster.project.file import Project
 from kcluster.cluster.project.tables import SchemaTable
@@ -12,8 +11,6 @@ from kcluster.errors import InvalidInput, NotFound, UsageError
 from kcluster.registry.client import RegistryClient, SchemaEntry, SchemaReference
 from kcluster.registry.formats.schema import InvalidSchema, Schema, SchemaType, parse
 from kcluster.registry.schema_files import SchemaFiles
-
-T = TypeVar("T")
 
 
 def parse_schemas(project: Project) -> dict[str, Schema | None]:
@@ -104,7 +101,7 @@ def _schema_type(table: SchemaTable) -> SchemaType | None:
     return SchemaType[table.type.upper()] if table.type else None
 
 
-def _resolve_references(table: SchemaTable, earlier: Mapping[str, T | None]) -> dict[str, T]:
+def _resolve_references[T](table: SchemaTable, earlier: Mapping[str, T | None]) -> dict[str, T]:
     """Return what `earlier` has for each reference.
 
     A reference means the last version of its subject that the file declares before the

@@ -14,14 +14,13 @@ machine.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.metadata.image import BrokerImage
     from kcluster.core.turn import RequestOrigin
 
-Endpoint = TypeVar("Endpoint")
 
 IPV4_LOOPBACK: Final = "127.0.0.1"
 IPV6_LOOPBACK: Final = "::1"
@@ -41,7 +40,7 @@ def address_for(origin: RequestOrigin, broker: BrokerImage) -> tuple[str, int]:
     return host, broker.port + listener.port_offset
 
 
-def build_endpoints(
+def build_endpoints[Endpoint](
     origin: RequestOrigin, brokers: Iterable[BrokerImage], endpoint_class: Callable[..., Endpoint]
 ) -> list[Endpoint]:
     """Return the id, host, port and rack of each broker, as elements of a response.
@@ -54,7 +53,7 @@ def build_endpoints(
     return elements
 
 
-def leader_endpoints(
+def leader_endpoints[Endpoint](
     state: BrokerState,
     origin: RequestOrigin,
     leaders: set[int],

@@ -6,14 +6,12 @@ A request may name several groups, each of which gets a response in a turn of it
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from kcluster.core.turn import Turn
 
-T = TypeVar("T")
 
-
-class CombinedResponse(Generic[T]):
+class CombinedResponse[T]:
     def __init__(
         self, turn: Turn, count: int, on_complete: Callable[[Turn, list[T]], None]
     ) -> None:

@@ -12,7 +12,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
     from kcluster.core.replication.replica import Replica
 
-S = TypeVar("S", bound=Shard)
 
 LOAD_BYTES: Final = 256 << 10
 """How much of the log is read in one turn. This takes some milliseconds."""
@@ -127,7 +126,7 @@ class ReplicaShardLog:
         return log.read_bytes(offset, LOAD_BYTES, log.written_end)
 
 
-class CoordinatorTopic(ABC, Generic[S]):
+class CoordinatorTopic[S: Shard](ABC):
     """The topic in which a coordinator keeps its state. It may not exist yet."""
 
     def __init__(

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from random import Random
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from kcluster.basics.partitions import OFFSETS_TOPIC
 from kcluster.config.groups import RACK_TAGS
@@ -40,10 +40,8 @@ if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.table import AnyGroup
     from kcluster.core.coordinators.shard import ShardLog
 
-W = TypeVar("W")
-R = TypeVar("R")
 
-Respond = Callable[[Turn, R], None]
+type Respond[R] = Callable[[Turn, R], None]
 """Takes a result, in the turn in which it is known."""
 
 
@@ -139,7 +137,7 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
             # Requests enter the queue after the loading, because all that waited come at once.
             self.run_on_shard(turn, id, enqueue if is_costly else handler, refuse)
 
-    def serve_each_group(
+    def serve_each_group[W, R](
         self,
         turn: Turn,
         parts: Sequence[W],

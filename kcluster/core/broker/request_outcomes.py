@@ -10,7 +10,7 @@ The first refusal of its kind also makes an event, with the cause.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -37,8 +37,6 @@ if TYPE_CHECKING:
     from kcluster.wire.codec.frame import RequestHeader
     from kcluster.wire.codec.message import Message
 
-K = TypeVar("K")
-V = TypeVar("V")
 
 PERMANENT_ERRORS: Final = DENIALS | {
     # Records
@@ -220,7 +218,7 @@ def _client_id(header: RequestHeader) -> str:
     return (header.client_id or "")[:NAME_CHARACTERS]
 
 
-def _add_bounded(entries: dict[K, V], key: K, value: V, limit: int) -> None:
+def _add_bounded[K, V](entries: dict[K, V], key: K, value: V, limit: int) -> None:
     entries[key] = value
     if len(entries) > limit:
         del entries[next(iter(entries))]

@@ -18,7 +18,7 @@ import functools
 import itertools
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -77,8 +77,6 @@ _Grantee = tuple[str, str | Subnet]
 """The principal and the host or subnet that an ACL is about."""
 
 _ResourceKey = tuple[Resource, Pattern, str]
-
-_Key = TypeVar("_Key")
 
 
 def _grantee_of(acl: Acl) -> _Grantee:
@@ -227,8 +225,8 @@ class Acls:
         return [self._by_resource[key] for key in keys if key in self._by_resource]
 
 
-def _remove_from_index(
-    index: dict[_Key, list[Acl]] | dict[_Key, set[Acl]], key: _Key, acl: Acl
+def _remove_from_index[Key](
+    index: dict[Key, list[Acl]] | dict[Key, set[Acl]], key: Key, acl: Acl
 ) -> None:
     index[key].remove(acl)
     if not index[key]:

@@ -8,7 +8,7 @@ replays records, and notes what they have changed (Kafka's image and delta, KIP-
 
 from __future__ import annotations
 
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -20,9 +20,6 @@ from kcluster.core.metadata.acls import Acls
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.core.metadata.quotas import Entity
 from kcluster.core.metadata.response_cache import ResponseCache
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
 class BrokerImage(msgspec.Struct):
@@ -229,7 +226,9 @@ class ClusterImage:
         return out
 
 
-def _set_or_delete(tables: dict[Any, dict[K, V]], owner: object, key: K, value: V | None) -> None:
+def _set_or_delete[K, V](
+    tables: dict[Any, dict[K, V]], owner: object, key: K, value: V | None
+) -> None:
     """Set a value in the table of `owner`. None deletes the value, and then an empty table."""
     table = tables.setdefault(owner, {})
     if value is None:

@@ -7,14 +7,11 @@ KIP-631, KIP-966), and fields with the same name have the same meaning.
 
 # Annotations are not postponed here: msgspec would compile each of them when a process starts.
 from enum import IntEnum
-from typing import TypeVar
 
 import msgspec
 
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.wire.acl import Acl
-
-T = TypeVar("T")
 
 
 class ClusterCreated(msgspec.Struct, frozen=True, tag=True):
@@ -282,7 +279,9 @@ def decode_all(payload: bytes | bytearray | memoryview) -> list[Record]:
     return _decode_checked(_records_decoder, payload)
 
 
-def _decode_checked(decoder: msgspec.msgpack.Decoder[T], data: bytes | bytearray | memoryview) -> T:
+def _decode_checked[T](
+    decoder: msgspec.msgpack.Decoder[T], data: bytes | bytearray | memoryview
+) -> T:
     try:
         return decoder.decode(data)
     except (UnicodeDecodeError, RecursionError) as error:

@@ -180,5 +180,5 @@ def _decode_json_part(part: str, *, has_unique_names: bool = False) -> dict[str,
         if has_unique_names:  # msgspec does not notice a repeated name
             json.loads(data, object_pairs_hook=_check_unique_json_keys)
         return msgspec.json.decode(data, type=dict[str, Any])
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         raise InvalidToken("it is not a JSON web token") from None

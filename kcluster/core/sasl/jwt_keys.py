@@ -82,7 +82,7 @@ def read_keys(data: bytes) -> list[JsonWebKey]:
     for number, key in enumerate(listed[:KEYS_MAX], 1):
         try:
             keys += _read_key(key)
-        except (TypeError, KeyError, AttributeError, InvalidToken):
+        except TypeError, KeyError, AttributeError, InvalidToken:
             raise ValueError(f"number {number} of its keys is not a JSON web key") from None
     return keys
 
@@ -109,7 +109,7 @@ def from_base64(text: str) -> bytes:
     """Decodes base64 as RFC 7515 writes it: for URLs, and without padding. Raises InvalidToken."""
     try:
         return base64.b64decode(text + "=" * (-len(text) % 4), b"-_", validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise InvalidToken("it has a part that is not base64") from None
 
 
@@ -173,6 +173,6 @@ def _is_signed_by(
             s = int.from_bytes(signature[half:], "big")
             curve_key = ec.EllipticCurvePublicNumbers(*key.numbers, curves[key.kind]).public_key()
             curve_key.verify(utils.encode_dss_signature(r, s), content, ec.ECDSA(hash))
-    except (InvalidSignature, ValueError):  # ValueError: the numbers are no valid key
+    except InvalidSignature, ValueError:  # ValueError: the numbers are no valid key
         return False
     return True

@@ -140,7 +140,7 @@ class ScramExchange:
             return AuthFailure("the nonce is not that of this exchange", self._user)
         try:
             proof = base64.b64decode(match["proof"], validate=True)
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             proof = b""
         name = HASHES[self._mechanism]
         for mac in self._signatures:

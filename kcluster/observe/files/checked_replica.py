@@ -60,7 +60,7 @@ class ReadOnlyFiles:
     def read(self, path: str, position: int, size: int) -> bytes:
         try:
             fd = os.open(self._root / path, os.O_RDONLY | os.O_CLOEXEC)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return b""
         try:
             return os.pread(fd, size, position)
@@ -70,13 +70,13 @@ class ReadOnlyFiles:
     def size(self, path: str) -> int:
         try:
             return (self._root / path).stat().st_size
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return -1
 
     def list(self, directory: str) -> list[str]:
         try:
             return sorted(path.name for path in (self._root / directory).iterdir())
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return []
 
     def volume(self) -> VolumeInfo:

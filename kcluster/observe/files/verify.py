@@ -19,7 +19,7 @@ import operator
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -47,8 +47,6 @@ from kcluster.observe.files.verify_compacted import CompactedLog, find_differenc
 from kcluster.observe.files.verify_log import check_log
 from kcluster.supervisor_client.entries import own_entries
 from kcluster.wire.bus.monitoring import ReplicaState
-
-T = TypeVar("T")
 
 ReplicaStates = dict[int, dict[tuple[str, int], ReplicaState]]
 """What the brokers report, as {broker: {(topic, partition): state}}."""
@@ -271,7 +269,7 @@ def _compare_bytes(replicas: list[CheckedReplica], high_watermark: int) -> int:
     return batches
 
 
-def _majority_broker(contents: dict[int, T], agree: Callable[[T, T], bool]) -> int:
+def _majority_broker[T](contents: dict[int, T], agree: Callable[[T, T], bool]) -> int:
     """The first broker whose content agrees with the content of most brokers; -1 if there is
     none."""
     votes = {

@@ -9,7 +9,7 @@ delete them. Such changes can look like damage, so `verify` checks a running clu
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 from kcluster.core.log import damage, leader_epochs, manifest
 from kcluster.core.log.checkpoints import CLEAN_SHUTDOWN, LOG_STARTS
@@ -27,8 +27,6 @@ from kcluster.wire.records.batch_header import Field, last_offset_of, size_of
 from kcluster.wire.records.batches import DELETE_HORIZON
 
 OFFSET_DIGITS: Final = 20
-
-Index = TypeVar("Index", OffsetIndex, TimeIndex)
 
 
 def check_log(replica: CheckedReplica) -> Iterator[StoredBatch]:
@@ -146,7 +144,7 @@ def _read_indexes(
     """Read the offset index and the time index of a segment. Return ({position: last offset of the
     batch there}, {last offset: timestamp})."""
 
-    def read_index(kind: type[Index], suffix: str) -> Index:
+    def read_index[Index: (OffsetIndex, TimeIndex)](kind: type[Index], suffix: str) -> Index:
         """The index, or an empty one if it is missing or damaged."""
         name = segment_sibling(path, suffix)
         size = files.size(name)

@@ -86,7 +86,7 @@ def read_certificate_info(directory: Path) -> BrokerCertificateInfo | None:
     try:
         first_line, _, _ = (directory / "broker.pem").read_bytes().partition(b"\n")
         return msgspec.json.decode(first_line.removeprefix(DESCRIPTION), type=BrokerCertificateInfo)
-    except (FileNotFoundError, msgspec.MsgspecError):
+    except FileNotFoundError, msgspec.MsgspecError:
         return None
 
 

@@ -179,9 +179,9 @@ class LockedDirectory:
                 return True
             # Some file systems (9p, FUSE) may change the inode number of a directory at any time.
             stored = read_cluster(self.directory)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return False
-        except (OSError, UsageError):  # a read error does not mean that it was moved
+        except OSError, UsageError:  # a read error does not mean that it was moved
             return True
         # A stopped cluster has no sockets, and neither has a start that is refused early.
         if stored is None or not stored.sockets:

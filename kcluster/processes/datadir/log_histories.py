@@ -44,6 +44,6 @@ def _read_manifests(cluster_dir: Path) -> Iterator[tuple[Path, Manifest]]:
         path = partition / FILE_NAME
         try:
             manifest = decode_manifest(path.read_bytes())
-        except (OSError, CorruptLogError):
+        except OSError, CorruptLogError:
             continue
         yield path, manifest

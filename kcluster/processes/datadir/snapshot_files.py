@@ -278,7 +278,7 @@ def _advance_recovery_points(broker_dir: Path, end_offsets: dict[TopicPartition,
     path = broker_dir / checkpoints.RECOVERY_POINTS
     try:
         recovery_points = checkpoints.parse_offsets(path.read_bytes())
-    except (FileNotFoundError, CorruptLogError):
+    except FileNotFoundError, CorruptLogError:
         recovery_points = {}
     for tp, end in end_offsets.items():
         recovery_points[tp] = max(end, recovery_points.get(tp, 0))
@@ -395,7 +395,7 @@ def _deleted_on_error(directory: Path) -> Iterator[None]:
     """Delete the directory if the block fails to fill it."""
     try:
         yield
-    except (OSError, CorruptLogError):
+    except OSError, CorruptLogError:
         _delete_directory(directory)
         raise
 

@@ -33,7 +33,7 @@ def require_intact_replicas(snapshot_dir: Path) -> None:
     The brokers repair the other replicas from it."""
     try:
         saved = msgspec.json.decode((snapshot_dir / FILE_NAME).read_bytes(), type=SegmentSizes)
-    except (FileNotFoundError, msgspec.DecodeError):
+    except FileNotFoundError, msgspec.DecodeError:
         # Earlier releases have not written the file, or have not synced it.
         return
     present = _read_sizes(snapshot_dir)

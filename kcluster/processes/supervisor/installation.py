@@ -23,8 +23,7 @@ from kcluster.basics.code_copy import CodeCopy, FileVersion, file_version, insta
 from kcluster.wire.bus.control import PackageChanges
 
 SERVER_PACKAGES: Final = (
-    "backports.zstd", "cramjam", "cryptography", "fastcrc", "msgspec", "platformdirs", "psutil",
-    "re2", "zmq",
+    "cramjam", "cryptography", "fastcrc", "msgspec", "platformdirs", "psutil", "re2", "zmq",
 )  # fmt: skip
 """The packages that servers import."""
 

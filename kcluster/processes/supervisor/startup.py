@@ -277,7 +277,7 @@ def _lock_dir_and_configure(up: c.Up) -> Workdir:
         cluster.control_endpoint = ""
         workdir.create_socket_dir()
         workdir.commit_start()
-    except (UsageError, OSError):
+    except UsageError, OSError:
         workdir.abort_start()
         raise
     return workdir

@@ -266,7 +266,7 @@ class _AvroWriter:
         elif kind != "null":
             try:
                 self._write_scalar(node, value)
-            except (KeyError, ValueError, OverflowError):
+            except KeyError, ValueError, OverflowError:
                 symbols = (
                     f", which has {join_names_truncated(node.symbols)}" if node.symbols else ""
                 )

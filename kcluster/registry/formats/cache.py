@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import threading
 from collections import OrderedDict
-from typing import Generic, TypeVar
-
-V = TypeVar("V")
 
 
-class LruCache(Generic[V]):
+class LruCache[V]:
     """The cache keeps the values that were used last, while the sum of their sizes is at most
     `size_max`. The newest value stays even if it is larger. Threads can share the cache."""
 

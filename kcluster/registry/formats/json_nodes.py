@@ -318,7 +318,7 @@ class SchemaGraph:
                 keys[0] = "definitions"
             for key in keys:
                 source = source[int(key) if isinstance(source, list) else key]
-        except (LookupError, ValueError, TypeError, AttributeError):
+        except LookupError, ValueError, TypeError, AttributeError:
             raise dangling_ref_error from None
         return self._load_node(source, start, json_pointer(*keys), scope)
 

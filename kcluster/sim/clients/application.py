@@ -11,7 +11,7 @@ a while and then continue as if no time had passed.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from kcluster.client_core.exchange import BrokerExchange, OutgoingRequest, Timeouts
 from kcluster.sim.clients.sim_client import SimClient, SimRequest
@@ -34,10 +34,7 @@ class SimClientCore(Protocol):
     def next_deadline(self) -> int | None: ...
 
 
-C = TypeVar("C", bound=SimClientCore)
-
-
-class SimApplication(Generic[C]):
+class SimApplication[C: SimClientCore]:
     def __init__(self, client: SimClient) -> None:
         self.client = client
         self.core: C | None = None

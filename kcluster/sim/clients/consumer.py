@@ -72,7 +72,7 @@ class SimConsumer:
 
     def handle_partition_data(
         self, result: f.PartitionData | None, leader: int
-    ) -> Generator[Step, Any, None]:
+    ) -> Generator[Step, Any]:
         """Handle one partition of a Fetch response: consume its records, switch to the preferred
         replica, or recover from an error. None stands for a request that has failed."""
         if result is not None and result.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
@@ -103,7 +103,7 @@ class SimConsumer:
             isolation_level=READ_COMMITTED if self.is_committed else 0,
         )
 
-    def _reset_position(self, leader: int) -> Generator[Step, Any, None]:
+    def _reset_position(self, leader: int) -> Generator[Step, Any]:
         """Continue at the log start after OFFSET_OUT_OF_RANGE.
 
         The error is correct only when the records at the position were deleted. A previous leader
@@ -119,7 +119,7 @@ class SimConsumer:
         self.client.forget_leader(self.tp)
         yield Sleep(RETRY_BACKOFF_MS)
 
-    def _seek_latest(self) -> Generator[Step, Any, None]:
+    def _seek_latest(self) -> Generator[Step, Any]:
         while not self.client.is_stopped:
             leader = yield from self.client.find_leader(self.tp)
             if leader < 0:

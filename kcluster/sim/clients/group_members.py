@@ -485,7 +485,7 @@ class GroupWorkload:
             while not (yield from self._fetch_offsets(client, group)):
                 yield Sleep(RETRY_BACKOFF_MS)
 
-    def _send_stale_commit(self, client: SimClient, group: str) -> Generator[Step, Any, None]:
+    def _send_stale_commit(self, client: SimClient, group: str) -> Generator[Step, Any]:
         """Send an old offset commit again, although another member has committed in a later
         generation since then. The group coordinator has to refuse it."""
         history = client.history.groups

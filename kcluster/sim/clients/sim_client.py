@@ -241,7 +241,7 @@ class SimClient:
     def random_broker(self) -> int:
         return self.random.choice(self.cluster.broker_ids)
 
-    def refresh_metadata(self, topic: str) -> Generator[Step, Any, None]:
+    def refresh_metadata(self, topic: str) -> Generator[Step, Any]:
         """Request metadata from any broker. Without a reply, the cached metadata stays."""
         response = yield SimRequest(self.random_broker(), metadata_request([topic]), 12, 1000)
         if response is None:
@@ -336,7 +336,7 @@ class SimProducer:
             yield from self._send_with_retries([batch for batch in window if batch.sends])
             yield Sleep(self.client.random.randint(*self.pause_ms))
 
-    def _init_producer_id(self) -> Generator[Step, Any, None]:
+    def _init_producer_id(self) -> Generator[Step, Any]:
         request = ipi.InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=1000)
         response = yield SimRequest(self.client.random_broker(), request, 4)
         if response is not None and response.error_code == 0:
@@ -373,7 +373,7 @@ class SimProducer:
         self.next_sequence += len(batch.sends)
         return batch
 
-    def _send_with_retries(self, window: list[_ProducerBatch]) -> Generator[Step, Any, None]:
+    def _send_with_retries(self, window: list[_ProducerBatch]) -> Generator[Step, Any]:
         client = self.client
         while window:
             leader = yield from client.find_leader(self.tp)

@@ -148,12 +148,12 @@ class SimTransactionalProducer(ProducerApplication):
             self.client.cluster.log_line(f"{self.client.name}: {self._transactions.problem}")
         self.core = None
 
-    def _wait_until(self, condition: Callable[[], bool]) -> Generator[Step, Any, None]:
+    def _wait_until(self, condition: Callable[[], bool]) -> Generator[Step, Any]:
         """Wait until the condition holds or the producer has ended."""
         while not (condition() or self.has_stopped):
             yield Sleep(POLL_MS)
 
-    def _run_transaction(self, core: ProducerCore) -> Generator[Step, Any, None]:
+    def _run_transaction(self, core: ProducerCore) -> Generator[Step, Any]:
         chance = self._random
         plan = self.plan
         transactions = self._transactions
@@ -193,7 +193,7 @@ class SimTransactionalProducer(ProducerApplication):
             commits = not self._gives_up and chance.random() > plan.aborts
             yield from self._end_transaction(core, commits=commits)
 
-    def _end_transaction(self, core: ProducerCore, *, commits: bool) -> Generator[Step, Any, None]:
+    def _end_transaction(self, core: ProducerCore, *, commits: bool) -> Generator[Step, Any]:
         transactions = self._transactions
         if commits:
             transactions.commit(self._now_ms)
@@ -220,7 +220,7 @@ class SimTransactionalProducer(ProducerApplication):
                 )
             self.commits += 1
 
-    def _fetch_input_offset(self) -> Generator[Step, Any, None]:
+    def _fetch_input_offset(self) -> Generator[Step, Any]:
         """Fetch the committed input offset, to continue where the last committed transaction has
         ended."""
         if self.core is None:

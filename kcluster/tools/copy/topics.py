@@ -9,7 +9,7 @@ from __future__ import annotations
 import functools
 import time
 from collections.abc import Callable, Container, Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -40,8 +40,6 @@ UNKNOWN: Final = "its default"
 
 SHOWN_MS: Final = 10_000
 """How long the target has to show a setting that it has accepted."""
-
-V = TypeVar("V")
 
 
 class TopicPlan(msgspec.Struct):
@@ -429,7 +427,7 @@ def _raise_if_temporary(error: ApiError) -> None:
         raise error
 
 
-def _try_settings(
+def _try_settings[V](
     values: Mapping[str, V], attempt: Callable[[dict[str, V]], object]
 ) -> dict[str, ApiError]:
     """Try the settings together, and one by one if the target refuses them together.

@@ -45,7 +45,7 @@ def load_progress(path: Path) -> CourseProgress:
     try:
         with path.open("rb") as file:
             return msgspec.json.decode(file.read(FILE_BYTES_MAX), type=CourseProgress)
-    except (OSError, msgspec.DecodeError, UnicodeDecodeError):
+    except OSError, msgspec.DecodeError, UnicodeDecodeError:
         return CourseProgress()
 
 

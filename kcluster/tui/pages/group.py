@@ -19,7 +19,7 @@ from kcluster.tui.groups.rebalances import cached_group_history, event_rows, his
 from kcluster.tui.groups.rows import GroupRow
 from kcluster.tui.groups.watch import GroupWatch, WatchedGroup
 from kcluster.tui.keys import KeyBinding
-from kcluster.tui.list_page import ListPage, R
+from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import PageHost
 from kcluster.tui.scroll_page import ScrollPage
 from kcluster.tui.view import View
@@ -129,7 +129,7 @@ class RebalancesPage(ScrollPage):
         return self._rows.lines(width - 1) or [((" no rebalances are known", "dim"),)]
 
 
-class GroupPageBase(ListPage[R]):
+class GroupPageBase[R](ListPage[R]):
     """The base class of the list of groups and of the page of one group."""
 
     every_s = 1.0

@@ -73,7 +73,7 @@ def format_log_line(line: str) -> str:
     try:
         call = ast.parse(match[2], mode="eval").body
         fields = {str(field.arg): ast.literal_eval(field.value) for field in call.keywords}  # type: ignore[attr-defined]
-    except (SyntaxError, ValueError, TypeError, AttributeError, RecursionError):
+    except SyntaxError, ValueError, TypeError, AttributeError, RecursionError:
         return line
     description = None
     with contextlib.suppress(TypeError):  # An earlier release has written other fields.

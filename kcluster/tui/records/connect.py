@@ -9,11 +9,9 @@ Sources: Kafka's `JsonConverter` and `JsonSchema`, and Debezium's `Envelope`.
 
 from __future__ import annotations
 
-from typing import Final, Literal, TypeVar
+from typing import Final, Literal
 
 import msgspec
-
-T = TypeVar("T")
 
 NULL: Final = msgspec.Raw(b"null")
 
@@ -79,8 +77,8 @@ def _summarize_change(content: bytes) -> bytes | None:
     return operation if row == NULL else operation + b" " + bytes(row)
 
 
-def _parse(content: bytes, shape: type[T]) -> T | None:
+def _parse[T](content: bytes, shape: type[T]) -> T | None:
     try:
         return msgspec.json.decode(content, type=shape)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         return None

@@ -94,7 +94,7 @@ def _format_if_json(text: str, indent: int, *, is_cut: bool) -> str:
         return text
     try:
         text = msgspec.json.format(text, indent=indent)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         if not is_cut:
             return text
     return _JSON_ESCAPES.sub(_decode_escapes, text)

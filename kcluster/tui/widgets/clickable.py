@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Generic, TypeVar
-
 from kcluster.tui.widgets.lines import Line, Row
 
-T = TypeVar("T")
 
-
-class ClickableRow(Row, Generic[T]):
+class ClickableRow[T](Row):
     """A line with clickable cells. Each cell has a value, which a click on it selects."""
 
     __slots__ = ("_places",)

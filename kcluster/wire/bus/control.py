@@ -114,7 +114,7 @@ class Refused(msgspec.Struct, frozen=True, tag=True):
     exit_code: int = 1
 
     @classmethod
-    def from_error(cls, error: UsageError) -> "Refused":
+    def from_error(cls, error: UsageError) -> Refused:
         return cls(error.what, error.why, error.hint, error.exit_code)
 
     def to_error(self) -> UsageError:

@@ -125,7 +125,7 @@ class Replicas(msgspec.Struct, frozen=True, tag=True, omit_defaults=True):
     """For a watcher: partitions of which the broker no longer has a replica."""
     number: int = msgspec.field(default=0, name="told")
     """The number of this message to the watcher, see `Watch`."""
-    counters: "BrokerCounters | None" = None
+    counters: BrokerCounters | None = None
     transactions: list[CoordinatedTransaction] = []
     """The transactions that this broker coordinates and that have been open for over 1 s."""
     losses: list[str] = []

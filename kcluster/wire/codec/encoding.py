@@ -136,7 +136,7 @@ def _is_encodable(kind: WireType, value: Any) -> bool:
             return True
         if kind == STRING:
             return isinstance(value, str) and len(value.encode()) <= STRING_BYTES_MAX
-    except (struct.error, UnicodeEncodeError):
+    except struct.error, UnicodeEncodeError:
         return False
     return kind == RECORDS or isinstance(value, bytes)
 

@@ -97,7 +97,7 @@ def parse_request_header(
             raise UnsupportedRequestError(f"{api.name} v{version} is not supported", header)
         if version >= api.flexible_from:
             position = _skip_header_tags(frame, position)
-    except (struct.error, IndexError):
+    except struct.error, IndexError:
         raise RemoteProtocolError("a request header is cut short") from None
     return header, position
 
@@ -112,7 +112,7 @@ def parse_response_header(
         position = _CORRELATION.size
         if APIS[api_key].has_flexible_response_header(api_version):
             position = _skip_header_tags(memoryview(frame), position)
-    except (struct.error, IndexError):
+    except struct.error, IndexError:
         raise RemoteProtocolError("a response header is cut short") from None
     return correlation_id, position
 
@@ -151,7 +151,7 @@ def encode_request(request: Message, version: int) -> list[Any]:
     its field."""
     try:
         return encode_parts(request, version)
-    except (struct.error, UnicodeEncodeError):
+    except struct.error, UnicodeEncodeError:
         if why := describe_unfit_value(request, version):
             what = f"a value does not fit into the {api_of(request).name} request"
             raise InvalidInput(what, why) from None

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import functools
 import struct
-from typing import Any, TypeVar
+from typing import Any
 
 from kcluster.basics.limits import LIMITS
 from kcluster.errors import RemoteProtocolError
@@ -37,8 +37,6 @@ __all__ = [
     "valid_versions",
 ]
 
-M = TypeVar("M", bound=Message)
-
 
 @functools.cache
 def _decoder(cls: type[Message], version: int) -> Decoder:
@@ -53,7 +51,7 @@ def _encoder(cls: type[Message], version: int) -> Encoder:
     return build_encoder(cls, version)
 
 
-def decode(
+def decode[M: Message](
     cls: type[M],
     buffer: bytes | bytearray | memoryview,
     version: int,
@@ -69,7 +67,7 @@ def decode(
     return decode_with_end(cls, buffer, version, position, max_objects=max_objects)[0]
 
 
-def decode_with_end(
+def decode_with_end[M: Message](
     cls: type[M],
     buffer: bytes | bytearray | memoryview,
     version: int,
@@ -82,7 +80,7 @@ def decode_with_end(
     view = memoryview(buffer)
     try:
         message, end, _ = function(view, position, len(view), max_objects)
-    except (struct.error, IndexError):
+    except struct.error, IndexError:
         raise RemoteProtocolError(f"{cls.__name__} v{version} is cut short") from None
     return message, end
 

@@ -196,6 +196,6 @@ class LatestRecords:
                 if at != position + LENGTH_OVERHEAD + length:
                     return position
                 position = at
-        except (IndexError, struct.error):
+        except IndexError, struct.error:
             pass
         return position

@@ -6,7 +6,7 @@ piece before it decompresses the next one. So even gigabytes need only the memor
 record and the decoder's window.
 
     gzip     `zlib`, which can stop after a given number of output bytes
-    zstd     `compression.zstd` of Python 3.14, or its backport, in the same way
+    zstd     `compression.zstd`, in the same way
     lz4      one block of the frame at a time, of at most 4 MiB
     snappy   one block of Xerial's framing at a time. A raw block cannot be divided. It is one
              piece, of at most 22 times its compressed size
@@ -18,7 +18,6 @@ members); the Snappy format description (a copy element of three bytes produces 
 from __future__ import annotations
 
 import struct
-import sys
 import zlib
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
@@ -144,7 +143,9 @@ def compress_parts(parts: Iterable[bytes], codec: Compression) -> bytes:
         case Compression.LZ4:
             return lz4_frame(parts)
         case _:
-            packer = _zstd_module().ZstdCompressor()
+            from compression import zstd  # noqa: PLC0415 - few batches need it
+
+            packer = zstd.ZstdCompressor()
     packed = [packer.compress(part) for part in parts]
     return b"".join((*packed, packer.flush()))
 
@@ -210,7 +211,8 @@ def _gzip_pieces(view: memoryview) -> Iterator[Buffer]:
 
 
 def _zstd_pieces(view: memoryview) -> Iterator[Buffer]:
-    zstd = _zstd_module()
+    from compression import zstd  # noqa: PLC0415 - few batches need it
+
     fed: Buffer = view
     while len(fed):
         decoder = zstd.ZstdDecompressor()
@@ -227,14 +229,6 @@ def _zstd_pieces(view: memoryview) -> Iterator[Buffer]:
         except zstd.ZstdError as error:
             raise _corrupt_batch_error(error) from None
         fed = decoder.unused_data
-
-
-def _zstd_module() -> Any:
-    if sys.version_info >= (3, 14):
-        from compression import zstd  # noqa: PLC0415
-    else:
-        from backports import zstd  # noqa: PLC0415
-    return zstd
 
 
 def _snappy_pieces(view: memoryview) -> Iterator[Buffer]:

@@ -245,7 +245,7 @@ class TcpConnection:
                 else:
                     missing = room
                     size = self._stream.receive(self._view[self._end : self._end + room])
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             return
         except OSError as error:
             self.close(_describe_socket_error(error))
@@ -468,7 +468,7 @@ class TcpConnection:
                     self.out_bytes -= size
                     self._server.reply_bytes -= size
                 budget -= size
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             pass
         except OSError as error:
             self.close(_describe_socket_error(error))

@@ -9,15 +9,12 @@ import socket
 import socketserver
 import threading
 from collections.abc import Iterator
-from typing import TypeVar
 
 POLL_S = 0.02
 
-S = TypeVar("S", bound=socketserver.BaseServer)
-
 
 @contextlib.contextmanager
-def running(server: S) -> Iterator[S]:
+def running[S: socketserver.BaseServer](server: S) -> Iterator[S]:
     threading.Thread(target=server.serve_forever, args=[POLL_S], daemon=True).start()
     with server:
         try:

@@ -131,7 +131,7 @@ def oldest() -> list[str]:
     return pins
 
 
-@pytest.mark.skipif(sys.version_info >= (3, 12), reason="not all of them have wheels for it")
+@pytest.mark.skipif(sys.version_info >= (3, 15), reason="not all of them have wheels for it")
 def test_the_oldest_dependencies_work(environment: Environment, wheel: str) -> None:
     environment.install(wheel, "pytest==7.0", "pluggy==1.0", *oldest())
     environment.use()

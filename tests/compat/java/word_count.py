@@ -9,7 +9,6 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
@@ -45,7 +44,6 @@ SETTINGS = {
     "statestore.cache.max.bytes": "0",  # Each word then has a result of its own.
 }
 
-T = TypeVar("T")
 _numbers = itertools.count(1)
 
 
@@ -103,7 +101,7 @@ class WordCount:
             assert instance.wait(IN_TIME_S) == 0
         self.until(lambda: self.described().state == "Empty", "an empty group")
 
-    def until(self, find: Callable[[], T], what: str) -> T:
+    def until[T](self, find: Callable[[], T], what: str) -> T:
         """The first result of `find` that is true. No instance may end meanwhile."""
 
         def pause(seconds: float) -> None:

@@ -174,7 +174,7 @@ def actual(path: Any) -> Any:
             return path
         existing_name = next((other for other in names if other.lower() == name.lower()), name)
         return f"{above}/{existing_name}"
-    except (OSError, ValueError):
+    except OSError, ValueError:
         pass
     return path
 

@@ -9,7 +9,6 @@ import errno
 import os
 import select
 import socket
-import sys
 import termios
 from typing import Any
 
@@ -28,8 +27,6 @@ _write = os.write
 
 
 def imitate() -> None:
-    if sys.version_info < (3, 13) and hasattr(os, "waitid"):
-        del os.waitid  # python/cpython, issue 113536
     os.fsync = _fsync_and_log
     os.isatty = _isatty_as_macos
     os.sendfile = _sendfile_as_macos  # type: ignore[assignment]

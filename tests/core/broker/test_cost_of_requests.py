@@ -23,7 +23,7 @@ from tests.support.core.broker.harness import BrokerHarness, Member, fetch, prod
 
 pytestmark = [
     pytest.mark.skipif(
-        sys.version_info[:2] != (3, 11), reason="other versions of Python count calls differently"
+        sys.version_info[:2] != (3, 14), reason="other versions of Python count calls differently"
     ),
     pytest.mark.usefixtures("no_garbage_collection"),
 ]

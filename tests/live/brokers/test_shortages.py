@@ -44,7 +44,7 @@ def test_status_names_a_broker_without_descriptors_and_how_to_help_it(
                 connection = Connection((broker.host, broker.port))
                 served.append(connection)
                 connection.ask(MetadataRequest(topics=[]), MetadataResponse)
-            except (KclusterError, OSError):
+            except KclusterError, OSError:
                 refused += 1
         assert refused >= MORE_THAN_FIT - divide_descriptors(LIMIT).clients
         assert served[0].ask(MetadataRequest(topics=[]), MetadataResponse).brokers

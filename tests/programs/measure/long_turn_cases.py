@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.process_ids import COORDINATOR
@@ -58,7 +58,6 @@ class Shape(enum.Enum):
 
 
 Run = Callable[[TimedCluster], None]
-R = TypeVar("R", bound=Run)
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +73,7 @@ class Case:
 CASES: list[Case] = []
 
 
-def case(*shapes: Shape) -> Callable[[R], R]:
+def case[R: Run](*shapes: Shape) -> Callable[[R], R]:
     """Add a function to `CASES`, once for each of these shapes of the cluster."""
 
     def add(run: R) -> R:

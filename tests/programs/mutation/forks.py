@@ -15,7 +15,6 @@ import traceback
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 from _pytest.runner import runtestprotocol
@@ -24,8 +23,6 @@ from tests.programs.mutation.file_guard import FileGuard
 from tests.programs.mutation.mistakes import Mistake
 from tests.programs.mutation.patching import LoadedFunctions
 from tests.programs.mutation.probes import Probes
-
-T = TypeVar("T")
 
 MAX_DATA_BYTES = 4 * 1024**3
 """A mistake can cause an endless loop that fills the memory."""
@@ -96,7 +93,7 @@ def _failure_of(test: pytest.Item, next_test: pytest.Item | None) -> str:
     return ""
 
 
-def _results_of_child(generate: Callable[[FileGuard], Iterator[T]]) -> Iterator[T]:
+def _results_of_child[T](generate: Callable[[FileGuard], Iterator[T]]) -> Iterator[T]:
     """Yield what `generate` yields in a child process, and remove what the child leaves behind."""
     with (
         # The short name keeps the paths of sockets within their limit.

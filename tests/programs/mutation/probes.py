@@ -11,12 +11,10 @@ import builtins
 import operator
 from collections import defaultdict
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from tests.programs.mutation.mistakes import Mistake
 from tests.programs.mutation.patching import LoadedFunctions
-
-T = TypeVar("T")
 
 GLOBAL_NAME = "_mutation_probes"
 ORDERINGS = {ast.Lt: "lt", ast.LtE: "le", ast.Gt: "gt", ast.GtE: "ge"}
@@ -38,16 +36,16 @@ class Probes:
             }
             functions.rewrite(file, partial(_with_probes, by_node, last_operands))
 
-    def reached(self, number: int, value: T) -> T:
+    def reached[T](self, number: int, value: T) -> T:
         self.triggered.add(number)
         return value
 
-    def condition(self, number: int, constant: bool, value: T) -> T:
+    def condition[T](self, number: int, constant: bool, value: T) -> T:
         if bool(value) != constant:
             self.triggered.add(number)
         return value
 
-    def last_operand(self, number: int, constant: bool, value: T) -> T:
+    def last_operand[T](self, number: int, constant: bool, value: T) -> T:
         """The last operand of `name or ""` becomes the result, so not only its truth counts."""
         if value is not constant:
             self.triggered.add(number)

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from kcluster.basics.partitions import TRANSACTIONS_TOPIC
 from kcluster.client_core.exchange import metadata_request
@@ -17,8 +17,6 @@ from kcluster.wire.messages.init_producer_id import InitProducerIdRequest
 from kcluster.wire.messages.metadata import MetadataResponsePartition
 from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch
 from tests.support.file_sweep.cluster import SweptCluster
-
-T = TypeVar("T")
 
 INTACT_BROKER = 2
 """The broker that gets the requests that any broker can serve."""
@@ -55,7 +53,7 @@ class SweepClient:
         self.cluster = cluster
         self._leaders: dict[str, int] = {}
 
-    def wait_until(self, find: Callable[[], T], goal: str) -> T:
+    def wait_until[T](self, find: Callable[[], T], goal: str) -> T:
         """Return the first result of `find` that is true. Raises SweepFailure."""
         for _ in self.cluster.attempts():
             if found := find():

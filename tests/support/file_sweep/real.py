@@ -94,7 +94,7 @@ class RealCluster:
             if broker not in self._connections:
                 self._connections[broker] = Connection(("127.0.0.1", self._ports[broker]))
             return self._connections[broker].ask(request, APIS[request.KEY].response_class, version)
-        except (KclusterError, OSError):
+        except KclusterError, OSError:
             if connection := self._connections.pop(broker, None):
                 connection.close()
             return None

@@ -80,7 +80,7 @@ def be_client(address: tuple[str, int], topic: str) -> None:
                 connection.socket.settimeout(ANSWER_S)
             _produce(connection, topic, batches[number % LARGE_EVERY == 0])
             is_taken = 1
-        except (OSError, KclusterError, AssertionError):
+        except OSError, KclusterError, AssertionError:
             connection = None
             is_taken = 0
         ended = time.monotonic()

@@ -171,7 +171,7 @@ def partitions_of(bootstrap: str, topic: str) -> list[MetadataResponsePartition]
                     ),
                     MetadataResponse,
                 )
-        except (KclusterError, OSError):
+        except KclusterError, OSError:
             continue
         return answer.topics[0].partitions
     return []

@@ -241,7 +241,7 @@ class Service:
         for key, value in keys_and_values:
             try:
                 orders.append(self.form.read(key, value))
-            except (ValueError, TypeError):
+            except ValueError, TypeError:
                 if "fragile" in self.habits or (value is None and "no-tombstones" in self.habits):
                     raise
                 if value is None and "tombstone-drops-batch" in self.habits:

@@ -390,7 +390,7 @@ def main():
             continue
         try:
             orders = list(map(order_of, records))
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             print("skipped a malformed record")
         else:
             handler(*orders)

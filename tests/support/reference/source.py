@@ -112,10 +112,10 @@ def signature(name: str, function: Member) -> str:
 
     positional = [*arguments.posonlyargs, *arguments.args]
     defaults = [None] * (len(positional) - len(arguments.defaults)) + arguments.defaults
-    parts = list(map(text, positional, defaults))
+    parts = list(map(text, positional, defaults, strict=True))
     if arguments.vararg or arguments.kwonlyargs:
         parts.append(f"*{text(arguments.vararg)}" if arguments.vararg else "*")
-    parts += map(text, arguments.kwonlyargs, arguments.kw_defaults)
+    parts += map(text, arguments.kwonlyargs, arguments.kw_defaults, strict=True)
     if arguments.kwarg:
         parts.append(f"**{text(arguments.kwarg)}")
     parts = [part for part in parts if part not in ("self", "cls") and part[0] != "_"]

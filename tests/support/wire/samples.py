@@ -6,7 +6,7 @@ import importlib
 import pkgutil
 from collections.abc import Iterator
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 import kcluster.wire.messages
 from kcluster.wire.codec.fields import Message, MessageField, Struct, fields_of, valid_versions
@@ -23,8 +23,6 @@ ALL_CLASSES = [
     if isinstance(cls, type) and issubclass(cls, Message) and cls.__module__ == module.__name__
 ]
 """The classes of requests and responses, including those of APIs that are not supported yet."""
-
-S = TypeVar("S", bound=Struct)
 
 
 def versions_of(cls: type[Message]) -> range:
@@ -43,7 +41,7 @@ def kafka_fields(cls: type[Struct], version: int) -> list[MessageField]:
     return [field for field in fields_of(cls) if version in field.versions and field.tag != OWN_TAG]
 
 
-def sample(cls: type[S], version: int, random: Random) -> S:
+def sample[S: Struct](cls: type[S], version: int, random: Random) -> S:
     """A struct with any values in Kafka's fields of this version, and defaults in the others."""
     values: dict[str, Any] = {}
     for field in kafka_fields(cls, version):

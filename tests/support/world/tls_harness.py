@@ -27,7 +27,7 @@ class TlsClient:
     def _call(self, method: Callable[..., Any], *arguments: Any) -> Any:
         try:
             return method(*arguments)
-        except (ssl.SSLWantReadError, ssl.SSLWantWriteError):
+        except ssl.SSLWantReadError, ssl.SSLWantWriteError:
             raise BlockingIOError from None
         except ssl.SSLError as error:
             self.error = ConnectionError(error.reason)

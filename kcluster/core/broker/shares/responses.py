@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 from kcluster.basics.partitions import NO_EPOCH, NO_LEADER, TopicId
 from kcluster.core.broker import replica_lookup
@@ -15,10 +15,8 @@ if TYPE_CHECKING:
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
 
-T = TypeVar("T")
 
-
-class PartitionResponses(Generic[T]):
+class PartitionResponses[T]:
     def __init__(self, state: BrokerState, peers: PeerProcesses) -> None:
         self._state = state
         self._peers = peers

@@ -38,7 +38,7 @@ from __future__ import annotations
 import enum
 from collections import Counter
 from collections.abc import Callable
-from typing import Final, Generic, NamedTuple, Protocol, TypeVar
+from typing import Final, NamedTuple, Protocol
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.core.coordinators.groups.offsets import GroupOffsetStore, OffsetExpiryRule
@@ -50,7 +50,6 @@ from kcluster.wire.consumer_protocol import PROTOCOL_TYPE, subscribed_topics
 from kcluster.wire.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from kcluster.wire.messages.sync_group import SyncGroupResponse
 
-R = TypeVar("R")
 RespondToJoin = Callable[[Turn, JoinGroupResponse], None]
 RespondToSync = Callable[[Turn, SyncGroupResponse], None]
 Protocols = tuple[tuple[str, bytes], ...]
@@ -167,7 +166,7 @@ def join_error(error: ErrorCode, member_id: str = "") -> JoinGroupResponse:
     return JoinGroupResponse(error_code=error, protocol_name=None, member_id=member_id)
 
 
-def add_duplicate_responder(
+def add_duplicate_responder[R](
     waiting: Callable[[Turn, R], None] | None, repeated: Callable[[Turn, R], None]
 ) -> DuplicateResponders[R]:
     """Return a callback that sends one response both to a waiting JoinGroup or SyncGroup
@@ -185,7 +184,7 @@ def has_too_many_duplicates(waiting: object) -> bool:
     return isinstance(waiting, DuplicateResponders) and len(waiting.responders) >= REPEATED_MAX
 
 
-class DuplicateResponders(Generic[R]):
+class DuplicateResponders[R]:
     """Responds to a request that a member has repeated while it waited.
 
     KafkaJS sends JoinGroup once for each broker that it fetches from, all on one connection. Kafka

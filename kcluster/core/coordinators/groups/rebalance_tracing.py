@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.core.coordinators.groups.group import ClassicGroup, ClassicMember, Protocols
@@ -25,7 +25,6 @@ from kcluster.wire import consumer_protocol
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.table import GroupTable
 
-T = TypeVar("T")
 
 EAGER: Final = frozenset({"range", "roundrobin", "sticky"})
 """With these assignors, members give up all partitions, whichever they name as owned."""
@@ -144,7 +143,7 @@ def _owned_partitions(subscription: bytes) -> list[TopicPartition]:
     return consumer_protocol.decode_subscription(subscription).owned
 
 
-def _decode_or_empty(
+def _decode_or_empty[T](
     group: ClassicGroup, decode: Callable[[bytes], list[T]], data: bytes
 ) -> set[T]:
     if group.protocol_type != consumer_protocol.PROTOCOL_TYPE:

@@ -6,7 +6,7 @@ to a job only if it has the same number.
 
 from __future__ import annotations
 
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -15,8 +15,6 @@ from kcluster.core.log.scan import read_file
 from kcluster.core.log.segment import INDEX, LOG, TIME_INDEX, file_name
 from kcluster.core.turn import Files
 from kcluster.errors import CorruptLogError
-
-T = TypeVar("T")
 
 JOB_FILE: Final = ".kcluster_compaction_job"
 OUTCOME_FILE: Final = ".kcluster_compaction_outcome"
@@ -120,7 +118,7 @@ def read_outcome(files: Files) -> CompactionResult:
     return _decode_file(files, OUTCOME_FILE, msgspec.msgpack.Decoder(CompactionResult))
 
 
-def _decode_file(files: Files, path: str, decoder: msgspec.msgpack.Decoder[T]) -> T:
+def _decode_file[T](files: Files, path: str, decoder: msgspec.msgpack.Decoder[T]) -> T:
     try:
         return decoder.decode(read_file(files, path))
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

@@ -75,7 +75,7 @@ def _last_indexed_position(segment: Segment) -> int:
     start = index.positions[0]
     try:
         _, header = next(segment.headers(start, segment.written_size))
-    except (CorruptLogError, StopIteration):
+    except CorruptLogError, StopIteration:
         return -1
     fits = last_offset_of(header) - segment.base_offset == index.offsets[0]
     return start if fits else -1

@@ -180,7 +180,7 @@ def _read_status_file(path: Path) -> PublishedLoad | None:
         return None
     try:
         load = msgspec.json.decode(path.read_bytes(), type=PublishedLoad)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return None
     age_ms = _now_ms() - load.at_ms
     if age_ms >= KEPT_MS:

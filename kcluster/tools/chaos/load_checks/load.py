@@ -321,5 +321,5 @@ def _read_high_watermark(directory: Path, tp: TopicPartition) -> int:
     """The high watermark in a broker's checkpoint file; 0 if it is not there."""
     try:
         return parse_offsets((directory / HIGH_WATERMARKS).read_bytes()).get(tp, 0)
-    except (OSError, CorruptLogError):
+    except OSError, CorruptLogError:
         return 0

@@ -49,7 +49,7 @@ def load_report(cluster: str | None) -> LoadReport:
     path = _report_path(cluster)
     try:
         return msgspec.json.decode(path.read_bytes(), type=LoadReport)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         where = "" if cluster is None else f" about cluster {cluster}"
         why = (
             "kcluster load, kcluster chaos run and kcluster kill-broker --check store one at their"

@@ -132,7 +132,7 @@ class FieldMasker:
             constant = json_text.parse(text, json_text.float_if_exact)
             if type(constant) in (int, float, Decimal):
                 return constant
-        except (ValueError, KeyError):
+        except ValueError, KeyError:
             pass
         kind = "text" if isinstance(value, str) else "number"
         why = f"{rule} does not fit the {'boolean' if type(value) is bool else kind}"

@@ -69,7 +69,7 @@ class RecordMasker(FieldMasker):
                 return self._mask_part(content, searches, place, record.headers)
             except MaskingError as error:
                 reason = error.args
-            except (ValueError, RecursionError):
+            except ValueError, RecursionError:
                 reason = ("it is nested too deeply, or has a number that JSON cannot hold",)
             what = f"the {place[0]} at offset {record.offset} of {topic} cannot be masked"
             raise UsageError(what, *reason)

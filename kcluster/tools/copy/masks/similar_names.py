@@ -65,7 +65,7 @@ def _name_similarity(name: str, other: str, *, counts_parts: bool) -> float:
         return LIKENESS_MIN if is_part else 0.0
     if (ratio := SequenceMatcher(None, name, other).ratio()) >= LIKENESS_MIN:
         return ratio
-    is_swap = sorted(name) == sorted(other) and sum(map(str.__ne__, name, other)) == 2
+    is_swap = sorted(name) == sorted(other) and sum(map(str.__ne__, name, other, strict=True)) == 2
     return LIKENESS_MIN if is_part or is_swap else 0.0
 
 

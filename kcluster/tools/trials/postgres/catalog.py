@@ -241,7 +241,7 @@ class Column:
         parse = _PARSERS.get(self.type_oid, str)
         try:
             return _parse_array(text, parse) if self.is_array else parse(text)
-        except (ValueError, LookupError, RecursionError):
+        except ValueError, LookupError, RecursionError:
             return text  # The text is nested too deeply, or the column had another type then.
 
 

@@ -283,7 +283,7 @@ def _parse_row(
     try:
         record = ResultRecord.from_row(relation.name, row, is_removed=is_removed)
         str(record.value).encode()
-    except (RecursionError, UnicodeError):  # JSON is nested deeply, or has half a surrogate pair.
+    except RecursionError, UnicodeError:  # JSON is nested deeply, or has half a surrogate pair.
         # `from_row` would parse a text that begins with a brace again.
         row = {column.name: repr(text) for column, text in pairs}
         record = ResultRecord.from_row(relation.name, row, is_removed=is_removed)

@@ -90,7 +90,7 @@ def apply_properties(
     for setting in properties.settings:
         try:
             _apply_setting(connection, database, setting)
-        except (psycopg.ProgrammingError, psycopg.DataError):
+        except psycopg.ProgrammingError, psycopg.DataError:
             refused.append(setting)
     return refused
 

@@ -75,7 +75,7 @@ def is_loopback(host: str) -> bool:
 def _resolve(host: str) -> set[str]:
     try:
         return {str(info[4][0]) for info in socket.getaddrinfo(host, None)}
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return set()
 
 
@@ -155,7 +155,7 @@ def _check_plain(variable: str, parts: PostgresAddress, text: str) -> None:
 def _system_user() -> str:
     try:
         return getpass.getuser()
-    except (KeyError, OSError):  # A container may run with an id that has no name.
+    except KeyError, OSError:  # A container may run with an id that has no name.
         raise InvalidInput("--postgres needs a user", "", "export PGUSER=postgres") from None
 
 

@@ -24,7 +24,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import psycopg
 from psycopg import errors
@@ -75,8 +75,6 @@ _CONFLICTS: Final = (
 _TIMEOUT_HINT: Final = "a database with fewer rows, or a smaller --jobs"
 _SIZE_HINT: Final = "fewer records in the input, or run the migrations before the test"
 _ROLE_HINT: Final = "a role with SELECT on each table, and with BYPASSRLS if a table has policies"
-
-_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,7 +156,7 @@ class TableReader:
         finally:
             self._lock.release()
 
-    def _transact(self, work: Callable[[Transaction], _T], *, may_write: bool = False) -> _T:
+    def _transact[T](self, work: Callable[[Transaction], T], *, may_write: bool = False) -> T:
         """Call `work` in a transaction on the run's copy, and again after each conflict."""
         has_reconnected = False
         was_locked = False

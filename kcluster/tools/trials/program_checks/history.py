@@ -6,7 +6,7 @@ A history has no judgement. `runs/` records it, and the checker only reads it.
 from __future__ import annotations
 
 import enum
-from typing import Final, Literal, TypeVar
+from typing import Final, Literal
 
 import msgspec
 
@@ -211,7 +211,6 @@ Event = (
     | TransactionsEnded
     | Ended
 )
-E = TypeVar("E", bound=_Event)
 
 
 class Abandoned(msgspec.Struct, frozen=True):
@@ -309,7 +308,7 @@ class History(msgspec.Struct, kw_only=True, omit_defaults=True):
     rss_bytes: int = 0
     processor_s: float = 0
 
-    def events_of(self, kind: type[E]) -> list[E]:
+    def events_of[E: _Event](self, kind: type[E]) -> list[E]:
         return [event for event in self.events if isinstance(event, kind)]
 
     @property

@@ -19,12 +19,9 @@ import sys
 import zlib
 from collections import Counter
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
-
-T = TypeVar("T")
-K = TypeVar("K")
 
 STATE: Final = "the state"
 """The name of the output that the command of `--state` prints."""
@@ -87,7 +84,7 @@ class ResultRecord(msgspec.Struct, frozen=True, omit_defaults=True, dict=True):
             fields |= _flatten_json(path, inner) if inner else {path: text}
         try:
             fields |= _flatten_json("value", json.loads(value or "null"))
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             fields |= _flatten_json("value", _SEPARATOR.split(value or "", COLUMNS_MAX))
         if key is not None:
             fields["key"] = key
@@ -127,7 +124,7 @@ class ResultRecord(msgspec.Struct, frozen=True, omit_defaults=True, dict=True):
             self._remembered["with_fields"] = texts, result
         return result
 
-    def remember(self, subject: str, rule: object, compute: Callable[[], T]) -> T:
+    def remember[T](self, subject: str, rule: object, compute: Callable[[], T]) -> T:
         """Return what `compute` gives. It is not called again while the rule is the same object."""
         last: tuple[object, T] | None = self._remembered.get(subject)
         if last is None or last[0] is not rule:
@@ -292,7 +289,7 @@ def words_of(text: str) -> set[str]:
     return set(re.findall(r"[^\W_]+", text.casefold()))
 
 
-def group_by(items: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
+def group_by[T, K](items: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
     groups: dict[K, list[T]] = {}
     for item in items:
         groups.setdefault(key(item), []).append(item)

@@ -20,7 +20,7 @@ import time
 import zlib
 from collections import Counter
 from collections.abc import Callable, Coroutine, Iterator
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -35,8 +35,6 @@ from kcluster.tools.trials.postgres.sql_errors import SqlErrorInjector
 from kcluster.tools.trials.program_checks.fault_points import Failure
 from kcluster.tools.trials.proxies.request_selector import RequestSelector
 from kcluster.tools.trials.request_shapes import Protocol, RequestShape, ShapeReader, Statement
-
-T = TypeVar("T")
 
 CONNECTIONS_MAX: Final = 1000
 """A further connection is reset."""
@@ -226,7 +224,7 @@ class TcpRelay:
         self._thread.join()
         self._loop.close()
 
-    def _call_in_loop(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def _call_in_loop[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()
 
     @property
@@ -259,7 +257,7 @@ class TcpRelay:
             async with asyncio.TaskGroup() as directions:
                 directions.create_task(self._forward_requests(link, requests, client, server))
                 directions.create_task(self._forward_responses(link, responses, client))
-        except* (_ResetConnection, asyncio.CancelledError):
+        except* _ResetConnection, asyncio.CancelledError:
             for side in sides:
                 _abort_with_reset(side)
             if self._refuses_all and self._servers:
@@ -268,7 +266,7 @@ class TcpRelay:
                 # A child that another thread has just forked may still have the listening socket.
                 with contextlib.suppress(OSError):
                     self._bound = _bind_loopback_sockets(self.port)
-        except* (OSError, RuntimeError, RedirectRefusal):
+        except* OSError, RuntimeError, RedirectRefusal:
             pass  # One side has ended the connection, or the redirect has.
         finally:
             self._connections.discard(connection)

@@ -5,12 +5,11 @@ when it needs more bytes. It returns when it cannot follow the bytes any further
 from __future__ import annotations
 
 from collections.abc import Generator
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from kcluster.tools.trials.request_shapes.shape import RequestShape
 
-T = TypeVar("T")
-Parser: TypeAlias = Generator[RequestShape | None, None, T]
+type Parser[T] = Generator[RequestShape | None, None, T]
 
 HEAD_BYTES: Final = 16 << 10
 """Only this much of a statement or of a line is read. The rest is skipped."""

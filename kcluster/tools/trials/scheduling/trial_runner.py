@@ -14,7 +14,6 @@ import threading
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
 from functools import partial
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -67,8 +66,6 @@ from kcluster.tools.trials.scheduling.trial_planning import (
     trials_of,
     why_not_applicable,
 )
-
-T = TypeVar("T")
 
 
 class TrialRunner:
@@ -465,7 +462,7 @@ def _position_in_report(history: History, trials: Sequence[Trial]) -> tuple[int,
     return trials.index(owner), list(PointFailure).index(trial.point_fault.failure)
 
 
-def run_in_parallel(setup: SharedSetup, calls: Iterable[Callable[[], T]], jobs: int) -> list[T]:
+def run_in_parallel[T](setup: SharedSetup, calls: Iterable[Callable[[], T]], jobs: int) -> list[T]:
     """Run the calls in up to `jobs` threads, and return their results. The first error, also
     Ctrl-C, ends the others and is raised."""
     with ThreadPoolExecutor(jobs, "run") as threads:

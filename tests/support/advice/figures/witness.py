@@ -153,7 +153,7 @@ class Witness:
         try:
             _ask_for_groups(admin, measurement)
             _ask_for_metadata(admin, measurement)
-        except (KafkaException, TimeoutError):
+        except KafkaException, TimeoutError:
             return None  # The client may have turned to the broker that has the fault.
         partitions = measurement.partitions
         ends = _ask_for_ends(admin, partitions, IsolationLevel.READ_UNCOMMITTED)

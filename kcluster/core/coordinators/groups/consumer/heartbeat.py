@@ -15,7 +15,7 @@ The rules follow Kafka's GroupMetadataManager.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -44,7 +44,6 @@ if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.table import GroupTable
     from kcluster.core.turn import Turn
 
-T = TypeVar("T")
 Respond = Callable[["Turn", ConsumerGroupHeartbeatResponse], None]
 
 OWN_IDS_VERSION: Final = 1
@@ -176,7 +175,7 @@ def _updated_member(
     )
 
 
-def sent_or_stored(sent: T | None, stored: T) -> T:
+def sent_or_stored[T](sent: T | None, stored: T) -> T:
     """Return the value that a heartbeat has sent, or else `stored`.
 
     A null field means that the value is unchanged."""
