@@ -31,6 +31,7 @@ from typing import (
     Final,
     Literal,
     NamedTuple,
+    TypeAliasType,
     TypeVar,
     Union,
     get_args,
@@ -300,6 +301,8 @@ def _converter_for(hint: Any) -> _TypeConverter:
     if hint in (NewTopic, acl.Acl, acl.AclFilter):
         fields = ArgumentChecker(hint, hint.__name__, has_self=False)
         return _TypeConverter(hint.__name__, partial(_convert_struct, hint, fields))
+    if isinstance(origin, TypeAliasType):
+        return _converter_for(origin.__value__)
     if origin is Literal:
         return _converter_for(functools.reduce(operator.or_, map(type, args)))
     if origin in (Union, types.UnionType):
