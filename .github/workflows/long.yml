@@ -23,7 +23,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.11"
+          python-version: "3.14"
       # Tests that need one of these programs would be skipped without it.
       - run: sudo apt-get update && sudo apt-get install -y curl postgresql redis-server tmux
       - run: ulimit -Sn 1024 && make test-${{ matrix.target }} PYTHON=python
@@ -35,7 +35,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.11"
+          python-version: "3.14"
       - run: ulimit -Sn 1024 && make test-quick test-extended SHUFFLE=$GITHUB_RUN_NUMBER PYTHON=python
 
   seeds:
@@ -47,6 +47,6 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.11"
+          python-version: "3.14"
       # The number of the run rises by one each time, and stays when a failed run is repeated.
       - run: ulimit -Sn 1024 && make sim FIRST_SEED=$((GITHUB_RUN_NUMBER * SEEDS)) PYTHON=python

@@ -24,8 +24,22 @@ jobs:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.11"
-      - run: sudo apt-get update && sudo apt-get install -y default-jdk-headless maven postgresql tmux
+          # Old releases of the clients need 3.11. The last of these versions is `python`.
+          python-version: |
+            3.11
+            3.14
+      - uses: actions/setup-go@v7
+        with:
+          go-version-file: examples/go/go.mod
+          cache: false
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "25"
+      - uses: actions/setup-node@v5
+        with:
+          node-version: "26"
+      - run: sudo apt-get update && sudo apt-get install -y maven postgresql tmux
       - run: ulimit -Sn 1024 && make test-${{ matrix.target }} PYTHON=python
 
   machines:
@@ -38,7 +52,7 @@ jobs:
         with:
           python-version: |
             3.15
-            3.11
+            3.14
       - run: pipx install uv
       - run: ulimit -Sn 1024 && make test-machines PYTHON=python
 
@@ -52,7 +66,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.11"
+          python-version: "3.14"
       - uses: actions/setup-go@v7
         with:
           go-version-file: examples/go/go.mod
@@ -60,9 +74,9 @@ jobs:
       - uses: actions/setup-java@v5
         with:
           distribution: temurin
-          java-version: "17"
+          java-version: "25"
       - uses: actions/setup-node@v5
         with:
-          node-version: lts/*
+          node-version: "26"
       - run: sudo apt-get update && sudo apt-get install -y maven
       - run: ulimit -Sn 1024 && make test-previous PYTHON=python

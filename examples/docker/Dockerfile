@@ -3,8 +3,8 @@
 #     docker build -t kcluster -f examples/docker/Dockerfile .
 #     docker build -t kcluster-drop-in --target drop-in -f examples/docker/Dockerfile .
 
-# The base needs `python` 3.11 or newer with `venv`, and Debian's `useradd` and `apt-get`.
-ARG BASE=python:3.11-slim-bookworm
+# The base needs `python` 3.14 or newer with `venv`, and Debian's `useradd` and `apt-get`.
+ARG BASE=python:3.15-slim-trixie
 
 FROM ${BASE} AS build
 COPY pyproject.toml requirements.lock README.md LICENSE /src/

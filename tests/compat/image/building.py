@@ -1,6 +1,6 @@
 """Builds the real Dockerfile with buildah, on a stand-in for its base, and reads compose.yaml.
 
-The stand-in is Debian 12 with its Python 3.11, which mmdebstrap makes once in the user's cache. It
+The stand-in is Debian 14 with its own Python, which mmdebstrap makes once in the user's cache. It
 gets this machine's configuration and certificates for pip, so that the build finds the packages.
 """
 
@@ -17,7 +17,7 @@ import pytest
 
 ROOT = Path(__file__).parents[3]
 EXAMPLE = ROOT / "examples" / "docker"
-BASE = Path.home() / ".cache" / "kcluster-tests" / "image-base-bookworm.tar"
+BASE = Path.home() / ".cache" / "kcluster-tests" / "image-base-forky.tar"
 PACKAGES = "python3,python3-venv,python-is-python3,ca-certificates"
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 BUILD_TIMEOUT_S = 900
@@ -106,7 +106,7 @@ def _base_archive() -> Path:
             "--variant=apt",
             f"--include={PACKAGES}",
             *(f"--aptopt={line}" for line in proxies),
-            "bookworm",
+            "forky",
             partial,
             *os.environ.get("DEBIAN_MIRROR", "").split(),
             timeout_s=BUILD_TIMEOUT_S,

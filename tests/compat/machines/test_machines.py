@@ -65,7 +65,7 @@ def ordinary_user_with_umask_077(reader: Reader) -> None:
     reader.run(f"{find_program('chown')} -hR {user.pw_uid}:{user.pw_gid} ..")
     reader.options = {"user": user.pw_uid, "group": user.pw_gid, "extra_groups": []}
     # The Python and the cache of root may be in a directory that this user cannot read.
-    use_python(reader, find_program("python3", os.defpath))
+    use_python(reader, find_program(NEWEST_PYTHON, f"/usr/local/bin:{os.defpath}"))
     del reader.variables["UV_CACHE_DIR"]
 
 

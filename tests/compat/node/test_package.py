@@ -22,7 +22,7 @@ pytestmark = [
 
 HERE = Path(__file__).parent
 PACKAGE = examples.EXAMPLES / "node"
-TOOLS = ("ts-jest@29.4.16", "typescript@6.0.3", "@types/node@26.6.12", "vitest@4.1.12")
+TOOLS = ("ts-jest@29.4.16", "typescript@6.0.3", "@types/node@26.6.12", "vitest@5.1.2")
 JESTS = {"30": ("jest@30.5.2", "@types/jest@30.0.0"), "29": ("jest@29.7.0",)}
 OLD_JESTS = {"29.5": ("jest@29.5.0", "--before=2023-06-01")}
 """Without the date, npm would install the newest parts of Jest 29 below jest 29.5."""
