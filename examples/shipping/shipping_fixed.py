@@ -39,7 +39,7 @@ def main() -> None:
             try:
                 order_id = json.loads(order.value() or b"")["id"]
                 shipment = {"order": order_id, "parcel": str(uuid.uuid4())}
-            except ValueError, KeyError, TypeError:
+            except (ValueError, KeyError, TypeError):
                 print(f"skipped the malformed order at offset {order.offset()}", file=sys.stderr)
                 continue
             shipments.produce(

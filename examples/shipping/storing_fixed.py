@@ -47,7 +47,7 @@ def main() -> None:
             try:
                 order = json.loads(record.value() or b"")
                 rows.append((order["id"], order["item"]))
-            except ValueError, KeyError, TypeError:
+            except (ValueError, KeyError, TypeError):
                 print(f"skipped the malformed order at offset {record.offset()}", file=sys.stderr)
         if batch:
             store(rows)

@@ -27,6 +27,7 @@ _write = os.write
 
 
 def imitate() -> None:
+    os.process_cpu_count = os.cpu_count  # `os` does the same where sched_getaffinity is missing.
     os.fsync = _fsync_and_log
     os.isatty = _isatty_as_macos
     os.sendfile = _sendfile_as_macos  # type: ignore[assignment]

@@ -13,7 +13,6 @@ from kcluster.registry.client import (
     RegistryRefused,
     SchemaEntry,
     SchemaReference,
-    T,
 )
 from kcluster.registry.errors import RegistryError
 from tests.support.registry.in_memory import InMemory, answer_to
@@ -31,7 +30,7 @@ class Direct(RegistryClient):
         self.proxy: Callable[[str], str] = lambda line: line
         """Changes the method and the path of each request."""
 
-    def request_as(self, kind: type[T], method: str, path: str, body: object = None) -> T:
+    def request_as[T](self, kind: type[T], method: str, path: str, body: object = None) -> T:
         self.asked.append(f"{method} {path}")
         if method != "GET":
             self.writes_left -= 1

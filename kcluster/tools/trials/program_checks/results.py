@@ -207,7 +207,10 @@ def _flatten_json(path: str, value: object) -> dict[str, str]:
     """Return the path and the text of each leaf of a JSON value. JSON inside a string is flattened
     too, because the order of its keys means nothing."""
     fields: dict[str, str] = {}
-    _add_leaves(fields, path, value)
+    try:
+        _add_leaves(fields, path, value)
+    except RecursionError:  # `json` accepts deeper values than Python code can follow.
+        return {path: json.dumps(value)}
     return fields
 
 

@@ -167,8 +167,17 @@ def test_an_empty_object_differs_from_a_missing_field() -> None:
 
 @pytest.mark.parametrize(
     "value",
-    [None, "", "{", "[" * 5000 + "]" * 5000, "9" * 5000, "NaN", "\ufffd\0"],
-    ids=["tombstone", "empty", "cut", "deep", "huge", "nan", "binary"],
+    [
+        None,
+        "",
+        "{",
+        "[" * 5000 + "]" * 5000,
+        '{"a":' * 5000 + "1" + "}" * 5000,
+        "9" * 5000,
+        "NaN",
+        "\ufffd\0",
+    ],
+    ids=["tombstone", "empty", "cut", "deep list", "deep object", "huge", "nan", "binary"],
 )
 def test_an_odd_value_is_a_result_like_any_other(value: str | None) -> None:
     run = [*orders(), result("odd", value)]
