@@ -80,8 +80,7 @@ class ResultRecord(msgspec.Struct, frozen=True, omit_defaults=True, dict=True):
         fields: dict[str, str] = {}
         for name, text in headers.items():
             path = f"header {name}"
-            inner = _parse_json_object(text)
-            fields |= _flatten_json(path, inner) if inner else {path: text}
+            fields |= _flatten_json(path, text) if _parse_json_object(text) else {path: text}
         try:
             fields |= _flatten_json("value", json.loads(value or "null"))
         except ValueError, RecursionError:
