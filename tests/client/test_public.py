@@ -88,6 +88,7 @@ def test_each_class_in_a_public_signature_or_result_is_exported() -> None:
         for name, function in functions(kind):
             if name != "__init__" or kind not in WITHOUT_CONSTRUCTOR:
                 names = EXPORTED | vars(inspect.getmodule(function))
+                names |= {variable.__name__: variable for variable in kind.__type_params__}
                 parameters = typing.get_type_hints(function, localns=names)
                 hints += parameters.values()
         own_classes = [

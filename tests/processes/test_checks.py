@@ -41,8 +41,8 @@ def test_each_check_runs_on_this_machine(home: Path) -> None:
 
 
 def test_an_old_python_is_wrong() -> None:
-    assert check_machine.check_python((3, 10, 4)).verdict == WRONG
-    assert check_machine.check_python((3, 11, 0)).verdict == OK
+    assert check_machine.check_python((3, 13, 4)).verdict == WRONG
+    assert check_machine.check_python((3, 14, 0)).verdict == OK
 
 
 @pytest.mark.parametrize(

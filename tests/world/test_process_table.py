@@ -236,7 +236,8 @@ def test_a_pause_stops_the_other_threads_while_the_main_thread_is_blocked(tmp_pa
 
         def states() -> list[str]:
             threads = Path(f"/proc/{child.pid}/task").iterdir()
-            return sorted((thread / "stat").read_text().split()[2] for thread in threads)
+            lines = [(thread / "stat").read_text() for thread in threads]
+            return sorted(line.rpartition(")")[2].split()[0] for line in lines)
 
         try:
             child.stdout.readline()
