@@ -88,7 +88,7 @@ def check(entry: Entry, trials: list[str], request: pytest.FixtureRequest) -> No
     options += [f"--trial={name}" for name in trials]
     program = ["env", f"PYTHONPATH={ROOT}", sys.executable, "-m", service.__name__, *words]
     command = [*kcluster_program(), "test-app", *options, "--", *program]
-    environment = os.environ | {"STORE_URL": url}
+    environment = os.environ | {"STORE_URL": url, "SHARED_DIRECTORY": str(folder)}
     result = subprocess.run(
         command, cwd=folder, env=environment, capture_output=True, text=True, check=False
     )

@@ -51,8 +51,8 @@ COMMIT_INTERVALS_MS = {"auto": 500, "every-5s": 5_000, "every-30s": 30_000}
 """With these words for COMMIT, librdkafka commits in the background."""
 
 FAILED = json.dumps({"status": "failed"})
-HAS_FAILED = Path("orders.jsonl").resolve().with_name("has-failed")
-"""A file that all runs share. The directory of a run has only a link to the input."""
+HAS_FAILED = Path(os.environ.get("SHARED_DIRECTORY", ""), "has-failed")
+"""A file that all runs share. The directory of a run is only a copy of the project."""
 STARTS = HAS_FAILED.with_name("starts")
 """Each start of the service, in any run, appends one byte to this file."""
 IDLE_STARTS = {"idle-once": {3}, "idle-twice": {3, 4}}
