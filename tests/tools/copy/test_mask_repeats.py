@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import uuid
 
 import pytest
 
@@ -103,19 +104,37 @@ def test_a_word_is_no_repeat_in_a_field_or_in_a_part_of_the_key(read: Read, valu
     masked(read('[t]\nvalue.id = "text"'), order(key=f"to {value}", id=value, quantity=value))
 
 
+def test_the_suggested_rule_keeps_no_letters_beside_a_repeated_number(read: Read) -> None:
+    rules = '[t]\nvalue.id = "digits"'
+    original = order(id=21031067, url="https://shop.test/21031067/annie")
+    with pytest.raises(UsageError) as caught:
+        masked(read(rules), original)
+    suggested = caught.value.hint.partition(", or ")[0]
+    assert b"annie" not in masked(read(f"{rules}\n{suggested}"), original).value
+
+
 def test_a_part_of_a_longer_number_is_no_repeat(read: Read) -> None:
     masked(read('[t]\nvalue.id = "digits"'), order(id=17670012, at=1767001234567))
 
 
-def test_a_number_is_found_in_the_binary_encoding_of_a_schema(read: Read) -> None:
+@pytest.mark.parametrize("is_named_in_header", [False, True])
+def test_a_number_is_found_in_the_binary_encoding_of_a_schema(
+    read: Read, is_named_in_header: bool
+) -> None:
+    guid = uuid.UUID("a1b2c3d4-e5f6-4718-9a2b-3c4d5e6f7081")
     registry = Direct()
+    registry.proxy = lambda line: line.replace(f"guids/{guid}", "ids/1")
     registry.add("t-value", record("Order", card="long"))
     schema, _ = registry.parse_with_references(registry.schema_by_id(1))
     masks = read('[t]\nkey = "digits"', registry)
     value = values.encode(schema, 1, {"card": 4929137465})
-    masked(masks, Record(value, b"4929137466"))
+    headers = []
+    if is_named_in_header:
+        value = value[5:]
+        headers = [(values.VALUE_HEADER, b"\1" + guid.bytes)]
+    masked(masks, Record(value, b"4929137466", headers))
     with pytest.raises(UsageError) as caught:
-        masked(masks, Record(value, b"4929137465"))
+        masked(masks, Record(value, b"4929137465", headers))
     assert caught.value.why.startswith("value.card has no rule")
 
 

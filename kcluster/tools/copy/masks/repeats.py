@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 from urllib.parse import unquote_plus
 
+from kcluster.registry.values import KEY_HEADER, VALUE_HEADER
 from kcluster.tools.copy.masks.records import RecordMasker, binary_integer
 from kcluster.tools.copy.masks.rules import INTEGER, FieldPath, MaskRule, path_text, toml_key
 from kcluster.wire.records.batches import Record
@@ -50,6 +51,9 @@ def may_repeat(masked: Record, replaced: Mapping[str, MaskRule]) -> bool:
     """Whether `find_repeats` may find one of the values in `replaced` in a masked record."""
     if not (texts := list(filter(is_uncommon, replaced))):
         return False
+    # Data whose schema a header names lacks the zero byte by which binary data is recognized below.
+    if any(name in (KEY_HEADER, VALUE_HEADER) for name, _ in masked.headers):
+        return True
     labels = [masked.key, *(content for _, content in masked.headers)]
     if any(binary_integer(content) in replaced for content in labels):
         return True
@@ -122,12 +126,19 @@ def find_repeats(masker: RecordMasker) -> Iterator[Repeat]:
         rule = repeated_rule(text, may_equal=path[0] != "value")
         if rule and not _is_within(path, maps):
             is_quoted = path[:1] in whole_parts
-            kind = rule.kind if rule.kind in ("email", "name", "uuid", "digits") else "text"
-            mask = f'{toml_key(path, is_quoted=is_quoted)} = "{kind}"'
+            mask = f'{toml_key(path, is_quoted=is_quoted)} = "{_kind_to_suggest(rule, text)}"'
             yield _field_repeat(path, rule, mask, toml_key(kept_path, is_quoted=is_quoted))
     for path, number in masker.clear_integers:
         if rule := replaced.get(number):
             yield _field_repeat(path, rule, f'{toml_key(path)} = "{INTEGER}"', toml_key(path))
+
+
+def _kind_to_suggest(rule: MaskRule, text: str) -> str:
+    """Return a kind that masks all of a text which repeats the value of `rule`. The kind `digits`
+    keeps letters, and those may be a name."""
+    if rule.kind == "digits" and not any(map(str.isalpha, text)):
+        return rule.kind
+    return rule.kind if rule.kind in ("email", "name", "uuid") else "text"
 
 
 def _field_repeat(path: FieldPath, rule: MaskRule, mask: str, keep_key: str) -> Repeat:
