@@ -19,7 +19,7 @@ from kcluster.registry import values
 from kcluster.registry.client import RegistryClient, SchemaEntry
 from kcluster.registry.find_version import find_version
 from kcluster.registry.formats.cache import LruCache
-from kcluster.registry.formats.schema import InvalidValue, Schema, SchemaType
+from kcluster.registry.formats.schema import ConstraintViolation, InvalidValue, Schema, SchemaType
 from kcluster.text_formats.record_json import format_json_line
 
 if TYPE_CHECKING:
@@ -209,16 +209,18 @@ class SchemaEncoder:
     def _encode_content(self, content: bytes, place: str) -> bytes:
         """Encode a key or value with the schema. `content` is JSON, or a string without its quotes.
         `place` names it in errors."""
+        may_be_string = content.lstrip()[:1] not in (b"{", b"[", b'"')
         try:
             value = json.loads(content, parse_float=Decimal)  # A float could change a number.
             return values.encode(self._schema, self._id, value, self._message)
         except InvalidValue as error:
             what = f"{place} does not fit {self._name}"
             why = str(error)
+            may_be_string &= not isinstance(error, ConstraintViolation)
         except (ValueError, ArithmeticError, RecursionError) as error:
             what = f"{place} is not JSON"
             why = str(error).replace("line 1 ", "at ")
-        if content.lstrip()[:1] not in (b"{", b"[", b'"'):
+        if may_be_string:
             with contextlib.suppress(InvalidValue, UnicodeError):
                 return values.encode(self._schema, self._id, content.decode(), self._message)
         raise InvalidInput(printable(what), printable(why))

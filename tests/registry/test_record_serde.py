@@ -1,4 +1,4 @@
-"""The cached encoding of records that a process writes many times."""
+"""The encoding of records with a schema, and its cache."""
 
 from __future__ import annotations
 
@@ -34,3 +34,28 @@ def test_a_changed_schema_or_reference_with_the_same_id_validates_again() -> Non
         encode(b"[1]", text="false")
     with pytest.raises(InvalidInput, match="line 7 does not fit"):
         encode(b"[1]", referenced="false")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '{"type": "string"}',
+        '{"enum": ["301", "302"]}',
+        '{"oneOf": [{"type": "null"}, {"type": "string"}]}',
+    ],
+)
+def test_a_number_is_a_string_if_the_schema_allows_no_numbers(text: str) -> None:
+    assert encode(b"301", text=text) == b'\0\0\0\0\1"301"'
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '{"maximum": 300}',
+        '{"type": ["string", "integer"], "multipleOf": 2}',
+        '{"anyOf": [{"type": "string"}, {"type": "integer", "maximum": 300}]}',
+    ],
+)
+def test_a_number_that_violates_a_constraint_does_not_become_a_string(text: str) -> None:
+    with pytest.raises(InvalidInput, match="line 7 does not fit"):
+        encode(b"301", text=text)

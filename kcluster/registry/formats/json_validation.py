@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import inspect
 import itertools
 import re
@@ -18,7 +19,7 @@ from referencing import Registry, Resource
 
 from kcluster.registry.formats import json_patterns, json_text
 from kcluster.registry.formats.json_nodes import SchemaGraph, json_pointer
-from kcluster.registry.formats.schema import InvalidValue
+from kcluster.registry.formats.schema import ConstraintViolation, InvalidValue
 
 REFS_MIN: Final = 20_000
 """A validation may follow this many `$ref`, and one more for each character of the value."""
@@ -27,68 +28,83 @@ _FRAMES_SPARE: Final = 350
 """The stack that the deepest schema without `$ref` needs."""
 
 
-@dataclass(slots=True)
-class _RefCount:
-    most: int
-    followed: int = 0
-
-
-_ref_count: Final = ContextVar[_RefCount]("ref_count")
-"""The count of the validation that this thread is running."""
-
-
 class Validator:
     """Validates any number of values against one schema. Several threads may use it."""
 
     def __init__(self, graph: SchemaGraph) -> None:
-        self._targets = graph.targets
-        keywords = {
-            "$ref": self._follow_ref,
-            "pattern": _validate_pattern,
-            "multipleOf": _validate_multiple_of,
-            "not": _validate_not,
-        }
-        validator_class = validators.extend(Draft202012Validator, keywords)
-        _keep_subschema_validators(validator_class)
+        self.targets = graph.targets
+        self.by_subschema_id: dict[int, Any] = {}
+        """The library's validators. Each holds its subschema, so no id is used again."""
         registry: Any = Registry(retrieve=lambda uri: Resource.opaque(graph.targets[uri]))  # type: ignore[call-arg]
-        self._root = validator_class(graph.root, registry=registry)
+        self._root = _library_class()(graph.root, registry=registry)
 
     def validate(self, text: str) -> None:
         """Raise InvalidValue if the JSON in `text` does not fit the schema."""
-        _ref_count.set(_RefCount(most=REFS_MIN + len(text)))
+        _running.set(_Validation(self, refs_max=REFS_MIN + len(text)))
         try:
-            errors = self._root.iter_errors(json_text.parse(text, _parse_number))
-            error = best_match(itertools.islice(errors, 10))
+            all_errors = self._root.iter_errors(json_text.parse(text, _parse_number))
+            errors = list(itertools.islice(all_errors, 10))
         except re.error as problem:
             raise InvalidValue(f"a pattern of the schema cannot be evaluated: {problem}") from None
-        if error is not None:
+        if errors:
+            error = best_match(errors)
+            kind = InvalidValue if any(map(_may_be_about_type, errors)) else ConstraintViolation
             where = f"at {json_pointer(*error.absolute_path)}, " if error.absolute_path else ""
-            raise InvalidValue(f"the value does not fit the schema: {where}{error.message:.300}")
-
-    def _follow_ref(self, validator: Any, address: str, value: object, _: object) -> Iterator[Any]:
-        count = _ref_count.get()
-        if count.followed > count.most:
-            raise InvalidValue(f"the validation was given up after {count.most:,} $ref")
-        count.followed += 1
-        if _stack_depth() > sys.getrecursionlimit() - _FRAMES_SPARE:
-            raise InvalidValue("the validation was given up: too many $ref lead into each other")
-        return validator.descend(value, self._targets[address])  # type: ignore[no-any-return]
+            raise kind(f"the value does not fit the schema: {where}{error.message:.300}")
 
 
-def _keep_subschema_validators(validator_class: Any) -> None:
-    """Make `evolve` of this class build only one validator for each subschema.
+@dataclass(slots=True)
+class _Validation:
+    validator: Validator
+    refs_max: int
+    refs_followed: int = 0
 
-    The library calls `evolve` for each part of each value, which takes 30% of the time. Apart
-    from the subschema, it only passes the scope for `$ref`, and a graph has only one scope."""
-    evolve = validator_class.evolve
-    by_schema_id: dict[int, Any] = {}  # A validator holds its schema, so no id is used again.
+
+_running: Final = ContextVar[_Validation]("running")
+"""The validation that this thread is running."""
+
+
+@functools.cache
+def _library_class() -> Any:
+    """Return the library's validator class with our keywords. All schemas share it, because a class
+    takes more than 20 KB.
+
+    The library calls `evolve` for each part of each value, which would take 30% of the time. Apart
+    from the subschema, it only passes the scope for `$ref`, and a graph has only one scope. So this
+    class builds only one validator for each subschema."""
+    keywords = {
+        "$ref": _follow_ref,
+        "pattern": _validate_pattern,
+        "multipleOf": _validate_multiple_of,
+        "not": _validate_not,
+    }
+    library_class = validators.extend(Draft202012Validator, keywords)
+    evolve = library_class.evolve
 
     def evolve_once(validator: Any, *, schema: object, **scope: object) -> Any:
-        if id(schema) not in by_schema_id:
-            by_schema_id[id(schema)] = evolve(validator, schema=schema, **scope)
-        return by_schema_id[id(schema)]
+        known = _running.get().validator.by_subschema_id
+        if id(schema) not in known:
+            known[id(schema)] = evolve(validator, schema=schema, **scope)
+        return known[id(schema)]
 
-    validator_class.evolve = evolve_once
+    library_class.evolve = evolve_once
+    return library_class
+
+
+def _follow_ref(validator: Any, address: str, value: object, _: object) -> Iterator[Any]:
+    running = _running.get()
+    if running.refs_followed > running.refs_max:
+        raise InvalidValue(f"the validation was given up after {running.refs_max:,} $ref")
+    running.refs_followed += 1
+    if _stack_depth() > sys.getrecursionlimit() - _FRAMES_SPARE:
+        raise InvalidValue("the validation was given up: too many $ref lead into each other")
+    return validator.descend(value, running.validator.targets[address])  # type: ignore[no-any-return]
+
+
+def _may_be_about_type(error: ValidationError) -> bool:
+    if error.context:  # It has the errors in the alternatives of `anyOf` or `oneOf`.
+        return all(map(_may_be_about_type, error.context))
+    return error.validator in ("type", "enum", "const")
 
 
 def _parse_number(text: str) -> int | Decimal:

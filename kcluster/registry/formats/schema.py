@@ -40,6 +40,10 @@ class InvalidValue(KclusterError):
     """A value, or its bytes, does not fit a schema. The message says where and why."""
 
 
+class ConstraintViolation(InvalidValue):
+    """A value has a type that its JSON Schema allows, but violates a keyword such as `maximum`."""
+
+
 class SchemaField(NamedTuple):
     """A field of the values of a schema. The entries of a map have the name `*`."""
 
