@@ -9,6 +9,7 @@ import pytest
 
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.program_checks.history import CommitExtent, History
+from kcluster.tools.trials.runs.run import RunsCancelled
 from kcluster.tools.trials.scheduling import trial_runner
 from tests.support.histories import At, finishes
 from tests.support.trials import COUNT, Scripted, results
@@ -121,3 +122,17 @@ def test_no_reference_follows_the_loss_that_ends_the_runs(app: Scripted) -> None
     code, report = app.report("--jobs", "1")
     assert (code, app.started.count("reference")) == (11, 2)
     assert "hold-one" in report["unfinished_trials"]
+
+
+def test_a_trial_is_unfinished_if_a_loss_has_ended_the_search_for_its_points(
+    app, monkeypatch
+) -> None:
+    def trace_requests(setup, profile):
+        assert setup.stops.wait(10)
+        raise RunsCancelled
+
+    monkeypatch.setattr(trial_runner, "trace_requests", trace_requests)
+    app.leaves("deploy", results(ALL[1:]))
+    code, report = app.report("--jobs", "16")
+    assert code == 11
+    assert {"hold-one", "no-commit"} <= set(report["unfinished_trials"])

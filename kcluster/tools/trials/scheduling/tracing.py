@@ -100,6 +100,8 @@ class Trace(msgspec.Struct, frozen=True):
     uncovered_statements: dict[str, list[str]] = {}
     """Each dependency that is PostgreSQL, with the verbs of the statements to which the relay
     cannot give an SQL error although the server could."""
+    is_stopped: bool = False
+    """Whether a loss in another run has ended the trace, so that the points are unknown."""
 
 
 def describe_gaps(trace: Trace) -> list[str]:

@@ -397,8 +397,9 @@ class TrialRunner:
             try:
                 self._trace = trace_requests(self._setup, self._profile)
             except (Unhealthy, RunsCancelled) as error:
-                self._trace = Trace()
-                reason = self._abandoned_by(error).text.splitlines()[0]
+                abandoned = self._abandoned_by(error)
+                self._trace = Trace(is_stopped=abandoned == STOPPED)
+                reason = abandoned.text.splitlines()[0]
                 gaps.append(f"the requests of single records are unknown ({reason})")
             else:
                 if not self._trace.records:
@@ -428,11 +429,16 @@ class TrialRunner:
                 compared.add(checked.outcome.trial.fault_target)
             return checked.report
 
+        trace = self._traced()
+        if trace.is_stopped:
+            for trial in sweep.trials:
+                if sweep.covers(trial.target):
+                    self._report(History(trial=trial, abandoned=STOPPED), sweep)
         runner = SweepRunner(
             sweep,
             setup=self._setup,
             profile=self._profile,
-            trace=self._traced(),
+            trace=trace,
             is_ready_for_check=self._is_ready_for_check,
             judge=judge,
             on_missing=self._on_missing,
