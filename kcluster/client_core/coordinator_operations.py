@@ -217,24 +217,19 @@ def _possible_coordinators(
     leaders = _partition_leaders(response)
     ids = {leader for leader, _ in leaders.values()} or {node.node_id for node in response.brokers}
     if any(topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION for topic in response.topics):
-        ids = yield from _without_fenced_brokers(ids)
+        ids &= (yield from if_supported(_unfenced_brokers())) or ids
     return leaders, sorted(ids)
 
 
-def _without_fenced_brokers(ids: set[int]) -> Operation[set[int]]:
-    """Return those of the brokers that DescribeCluster lists, or all if it gives no list.
+def _unfenced_brokers() -> Operation[set[int] | None]:
+    """Return the brokers that DescribeCluster lists, or None if it gives no list.
 
     Our Metadata still lists a broker for some seconds after it was fenced. DescribeCluster leaves
     it out at once (KIP-1073)."""
-    try:
-        response = yield SendRequest(ANY, DescribeClusterRequest(), timeout_ms=FIRST_TIMEOUT_MS)
-    except ApiError as error:
-        if error.code is not ErrorCode.UNSUPPORTED_VERSION:
-            raise
-        return ids
+    response = yield SendRequest(ANY, DescribeClusterRequest(), timeout_ms=FIRST_TIMEOUT_MS)
     if response is None or response.error_code:
-        return ids
-    return ids & {broker.broker_id for broker in response.brokers}
+        return None
+    return {broker.broker_id for broker in response.brokers}
 
 
 def _partition_leaders(response: MetadataResponse) -> Leaders:
