@@ -118,7 +118,7 @@ def test_heals_failed_steps_and_the_restart_after_a_fault_do_not_count(
         pytest.param(
             'run = ["topic create b -p 3 -r 1", '
             '"kill-broker 1 --wait recovered --timeout 1ms --max-outage=1h"]',
-            "--max-outage=1h: its check has not passed",
+            "--max-outage=1h: its check has no result",
             id="check of a step without a result",
         ),
         pytest.param(
@@ -143,6 +143,18 @@ def test_a_run_whose_steps_are_wrong_is_incomplete(
     result = kcluster("chaos", "run", str(scenario))
     assert result.returncode == 10, result.stderr
     assert failure in result.stdout.splitlines()[-1]
+
+
+@pytest.mark.extended
+def test_a_check_whose_broker_is_down_already_fails_no_run(
+    tmp_path: Path, live_home: object
+) -> None:
+    scenario = tmp_path / "mine.toml"
+    steps = 'run = ["kill-broker 2", "kill-broker 2 --check", "start-broker 2"]'
+    scenario.write_text(f'duration = "8s"\n[load]\nrate = 50\n[[steps]]\nat = "0s"\n{steps}')
+    result = kcluster("chaos", "run", str(scenario))
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert "broker 2 is not running" in result.stdout + result.stderr
 
 
 @pytest.mark.long

@@ -168,8 +168,7 @@ def run_scenario(
         load.publish_verdict(report)
         report = with_impact(report, impact)
         if steps.failed_checks and report.verdict in ("ok", "untested"):
-            failed = [f"{text}: its check has not passed" for text in sorted(steps.failed_checks)]
-            report = replace(report, verdict="incomplete", failed_steps=failed)
+            report = replace(report, verdict="incomplete", failed_steps=sorted(steps.failed_checks))
         if problem := last_verdict.save_report(report, cluster.name, None):
             on_progress(problem)
     return report

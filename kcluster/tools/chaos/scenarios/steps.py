@@ -15,16 +15,8 @@ from kcluster.basics.command_hints import variables_for_cluster
 from kcluster.basics.interpreter import child_environment, python_command
 from kcluster.cluster.operations.repair import repair
 from kcluster.cluster.process_connections import ProcessConnections
-from kcluster.errors import (
-    EXIT_CHECK_FAILED,
-    EXIT_NOT_RUNNING,
-    EXIT_UNKNOWN,
-    EXIT_USAGE,
-    InvalidInput,
-    NotFound,
-    UsageError,
-)
-from kcluster.observe.event_traces import Died, trace_of
+from kcluster.errors import EXIT_CHECK_FAILED, InvalidInput, NotFound, UsageError
+from kcluster.observe.event_traces import ChaosTrace, Died, trace_of
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.datadir.journal import last_events
 from kcluster.supervisor_client.directories import cluster_directory
@@ -61,9 +53,6 @@ EVENTS_FIRST: Final = 256
 
 CHECK_OPTIONS: Final = ("--check", "--max-outage")
 """A step with one of these options asks for a check, which passes only with exit code 0."""
-
-REFUSAL_CODES: Final = (EXIT_USAGE, EXIT_NOT_RUNNING, EXIT_UNKNOWN)
-"""With these exit codes, a command has injected no fault, so there was nothing to check."""
 
 _REFUSED: Final = msgspec.json.Decoder(Refused)
 
@@ -137,8 +126,8 @@ class StepRunner:
         """The last error of each command that has failed."""
         self._succeeded: set[str] = set()
         self.failed_checks: set[str] = set()
-        """The commands whose check has failed or had no result. The run's own check may not see
-        their reason."""
+        """A message for each command whose check has failed or has no result. The run's own check
+        may not see the reason."""
         self._without_target: dict[str, list[str]] = {}
         """The words of each `fault` command whose topic or partition did not exist when it ran."""
 
@@ -212,9 +201,13 @@ class StepRunner:
         events = [event for event in self._recent_events(started_ms) if event.at_ms >= started_ms]
         problem = failure.what if failure else ""
         self._note(command_effect_time_ms(events, started_ms), " ".join(words), problem)
+        has_check = any(word.partition("=")[0] in CHECK_OPTIONS for word in words)
         silently_dead = set()
         for event in events:
             trace = trace_of(event)
+            # Without a fault, as when its broker is down already, a command had nothing to check.
+            if failure and has_check and isinstance(trace, ChaosTrace | Died):
+                self.failed_checks.add(f"{' '.join(words)}: its check has no result: {problem}")
             if isinstance(trace, Died) and trace.is_silent:
                 silently_dead.add(event.broker)
         return silently_dead
@@ -283,12 +276,11 @@ class StepRunner:
                     limit_s = time.monotonic() + END_S
                 if limit_s is not None and time.monotonic() > limit_s:
                     process.kill()
+                    process.communicate()
+                    return UsageError(f"it was still running {END_S:g} s after the end of the run")
         if process.returncode == EXIT_CHECK_FAILED:
-            self.failed_checks.add(" ".join(words))
+            self.failed_checks.add(f"{' '.join(words)}: its check has not passed")
             return None  # The command has done its work.
-        has_check = any(word.partition("=")[0] in CHECK_OPTIONS for word in words)
-        if has_check and process.returncode not in (0, *REFUSAL_CODES):
-            self.failed_checks.add(" ".join(words))
         return _step_error(refused, process.returncode)
 
     def close(self) -> None:
