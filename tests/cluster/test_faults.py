@@ -66,6 +66,13 @@ def test_a_request_fault_that_cannot_match_causes_a_warning_or_an_error(cluster:
     assert "there is no partition orders-9" in result.stderr
 
 
+def test_a_fault_can_refuse_a_new_topic_that_is_named_like_a_partition(cluster: Cluster) -> None:
+    cluster.topic("orders", num_partitions=3)
+    cluster.fault.request("CreateTopics", error="POLICY_VIOLATION", topic="orders-1")
+    with cluster.admin() as admin, pytest.raises(ApiError, match="POLICY_VIOLATION"):
+        admin.create_topic("orders-1")
+
+
 def test_heal_refuses_a_fault_of_another_cluster(cluster: Cluster) -> None:
     own = cluster.fault.clients(delay=0.01)
     with Cluster(1) as other:

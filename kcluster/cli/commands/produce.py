@@ -25,7 +25,7 @@ from kcluster.cli.framework.options import (
     RegistryUrl,
     parse_duration_ms,
 )
-from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.cli.framework.parameters import TYPED, argument, flag, option, value_source
 from kcluster.cli.records import produce_input, transport_and_errors
 from kcluster.cli.records.sender import ProduceSession
 from kcluster.cli.records.target_topic import TargetTopic
@@ -64,6 +64,7 @@ class Codec(enum.StrEnum):
 
 @app.command()
 def produce(
+    context: typer.Context,
     topic: str = argument("", "Topic to write to."),
     value: str | None = argument(
         "",
@@ -184,7 +185,11 @@ def produce(
         hint = command_with_name("produce", topic, f" --file {shell_quote(str(file))}{at}")
         raise InvalidInput("a value and --file cannot be used together", why, hint)
     if no_schema and schema is not None:
-        raise InvalidInput("--schema and --no-schema cannot be used together")
+        typed = [name for name in ("schema", "no_schema") if value_source(context, name) == TYPED]
+        if len(typed) != 1:
+            raise InvalidInput("--schema and --no-schema cannot be used together")
+        if typed == ["no_schema"]:
+            schema = message = None
     checks_format = input_format is None and encoding != record_lines.BINARY
     if checks_format and value is not None:
         produce_input.check_is_no_export("the value", os.fsencode(value))

@@ -12,6 +12,8 @@ from kcluster.errors import ErrorCode, InvalidInput
 
 EXAMPLE: Final = "kcluster fault request --api Produce --error NOT_LEADER_OR_FOLLOWER"
 DELAY_MAX_MS: Final = 3_600_000
+CREATE_TOPICS: Final = 19
+"""The key of this API."""
 
 
 class BrokerFaultMixin:
@@ -90,10 +92,10 @@ class RequestFault(
 
     def check_api_can_name_target(self, partitions: Collection[TopicPartition]) -> None:
         """Raise InvalidInput if the fault is for a partition, and its API names none. `partitions`
-        has the partitions of all topics."""
+        has the partitions of all topics. A fault for CreateTopics names a future topic."""
         topics = {tp.topic for tp in partitions}
         is_partition = self.topic not in topics and self.topic in map(str, partitions)
-        if is_partition and not self._can_name_partitions:
+        if is_partition and not self._can_name_partitions and self.api != CREATE_TOPICS:
             why = f"{self.topic} is a partition, and requests of this API name no partitions"
             raise InvalidInput("no request would trigger the fault", why)
 

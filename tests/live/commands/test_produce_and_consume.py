@@ -397,6 +397,17 @@ def test_plain_values_for_a_topic_with_a_subject_are_refused(
     assert values[4:] == [b"\0\0\0\0\1\0", b"bad", b"after"]
 
 
+def test_a_typed_no_schema_overrides_a_default_schema(
+    cluster: LiveCluster, topic: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("KCLUSTER_PRODUCE_SCHEMA", f"{topic}-value")
+    words = ["produce", topic, "raw", "--no-schema", "-b", cluster.bootstrap]
+    assert main.run([*words, "--schema", f"{topic}-value"]) == 2
+    assert main.run(words) == 0
+    with Consumer(cluster.bootstrap, topics=topic) as consumer:
+        assert [record.value for record in consumer.read_to_end()] == [b"raw"]
+
+
 def test_the_name_of_a_partition_does_not_become_a_topic(cluster: LiveCluster, topic: str) -> None:
     refused = kcluster("produce", f"{topic}-0", "tea", "-c", "live")
     assert refused.returncode == 2 and f"produce {topic} -p 0" in refused.stderr
