@@ -99,3 +99,8 @@ def test_a_line_keeps_its_width_beside_a_dialog_and_in_ascii(text: str) -> None:
         before = plain_text(slice_at_column(((line, ""),), column))
         behind = plain_text(slice_at_column(((line, ""),), column, is_rest=True))
         assert (width_of(before), width_of(behind)) == (column, width_of(line) - column)
+
+
+def test_json_that_is_nested_too_deeply_is_not_indented() -> None:
+    text = "[" * 2000 + "]" * 2000
+    assert shown(text.encode()).replace("\n", "") == text

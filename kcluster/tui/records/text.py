@@ -15,6 +15,7 @@ from typing import Final
 import msgspec
 from rich.cells import chop_cells
 
+from kcluster.registry.formats import json_text
 from kcluster.tui.records.reading import RecordRow
 from kcluster.tui.widgets.lines import clean
 
@@ -93,8 +94,10 @@ def _format_if_json(text: str, indent: int, *, is_cut: bool) -> str:
     if not text.lstrip().startswith(("{", "[", '"')):
         return text
     try:
+        if indent > 0:  # This limits the depth, with whose square the indented text grows.
+            json_text.parse(text)
         text = msgspec.json.format(text, indent=indent)
-    except msgspec.DecodeError, RecursionError:
+    except ValueError, RecursionError:
         if not is_cut:
             return text
     return _JSON_ESCAPES.sub(_decode_escapes, text)
