@@ -674,7 +674,8 @@ class Cluster:
         thread may use this object meanwhile.
 
         The cluster also gets what `file` describes. Raises UsageError, before anything is deleted,
-        for a file that does not fit the cluster."""
+        for a file that does not fit the cluster. A file with which this object has started the
+        cluster is not read again, and neither are its seed records."""
         self._reset(permit_deletion(self.directory, "reset", self._caller), file)
 
     def _reset(self, permit: DeletionPermit, file: str | Path | None) -> None:

@@ -9,7 +9,7 @@ run each that is not measured. The time goes from the start of the JVM to JUnit'
 includes the start of the cluster and of Spring, but neither Maven nor the end of the cluster.
 
 Prints the median of each side with the lowest and the highest, and the ratio of the medians. A run
-is an error unless all four tests pass and Spring starts its context exactly once. It needs Java 17
+is an error unless all four tests pass and Spring starts its context exactly once. It needs Java 25
 and Maven.
 
 On a virtual machine with two cores, with Spring Boot 4.2.0 and Kafka 4.4.0, five rounds give the
