@@ -42,6 +42,8 @@ def test_a_changed_schema_or_reference_with_the_same_id_validates_again() -> Non
         '{"type": "string"}',
         '{"enum": ["301", "302"]}',
         '{"oneOf": [{"type": "null"}, {"type": "string"}]}',
+        '{"anyOf": [false, {"type": "string", "not": {"pattern": "^test"}}]}',
+        '{"oneOf": [{"pattern": "^[0-9]+$"}, {"pattern": "^[A-Z]+$"}]}',
     ],
 )
 def test_a_number_is_a_string_if_the_schema_allows_no_numbers(text: str) -> None:

@@ -7,7 +7,7 @@ import inspect
 import itertools
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass
 from decimal import Decimal
@@ -23,6 +23,10 @@ from kcluster.registry.formats.schema import ConstraintViolation, InvalidValue
 
 REFS_MIN: Final = 20_000
 """A validation may follow this many `$ref`, and one more for each character of the value."""
+
+_NUMBER_KEYWORDS: Final = frozenset(
+    {"minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", "multipleOf"}
+)
 
 _FRAMES_SPARE: Final = 350
 """The stack that the deepest schema without `$ref` needs."""
@@ -48,7 +52,7 @@ class Validator:
             raise InvalidValue(f"a pattern of the schema cannot be evaluated: {problem}") from None
         if errors:
             error = best_match(errors)
-            kind = InvalidValue if any(map(_may_be_about_type, errors)) else ConstraintViolation
+            kind = ConstraintViolation if _violates_number_keyword(errors) else InvalidValue
             where = f"at {json_pointer(*error.absolute_path)}, " if error.absolute_path else ""
             raise kind(f"the value does not fit the schema: {where}{error.message:.300}")
 
@@ -101,10 +105,17 @@ def _follow_ref(validator: Any, address: str, value: object, _: object) -> Itera
     return validator.descend(value, running.validator.targets[address])  # type: ignore[no-any-return]
 
 
-def _may_be_about_type(error: ValidationError) -> bool:
-    if error.context:  # It has the errors in the alternatives of `anyOf` or `oneOf`.
-        return all(map(_may_be_about_type, error.context))
-    return error.validator in ("type", "enum", "const")
+def _violates_number_keyword(errors: Sequence[ValidationError]) -> bool:
+    """Return whether the errors of a schema say that it allows the type of a number, but not this
+    number. One such alternative of `anyOf` or `oneOf` is enough."""
+    if any(error.validator == "type" for error in errors):
+        return False
+    for error in errors:
+        by_alternative = itertools.groupby(error.context, key=lambda it: list(it.schema_path)[:1])
+        alternatives = (list(group) for _, group in by_alternative)
+        if error.validator in _NUMBER_KEYWORDS or any(map(_violates_number_keyword, alternatives)):
+            return True
+    return False
 
 
 def _parse_number(text: str) -> int | Decimal:
@@ -121,7 +132,7 @@ def _validate_pattern(validator: Any, pattern: str, value: object, _: object) ->
     if isinstance(value, str):
         compiled = json_patterns.compile_pattern(pattern, memory_bytes=8 << 20)
         if compiled is None:
-            match = re.search(pattern, value)
+            match = re.search(pattern, value, re.ASCII)
         else:
             match = compiled.search(value.encode(errors="replace"))
         if not match:

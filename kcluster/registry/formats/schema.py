@@ -41,7 +41,7 @@ class InvalidValue(KclusterError):
 
 
 class ConstraintViolation(InvalidValue):
-    """A value has a type that its JSON Schema allows, but violates a keyword such as `maximum`."""
+    """A number has a type that its JSON Schema allows, but violates a keyword such as `maximum`."""
 
 
 class SchemaField(NamedTuple):

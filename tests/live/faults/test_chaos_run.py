@@ -122,6 +122,13 @@ def test_heals_failed_steps_and_the_restart_after_a_fault_do_not_count(
             id="check of a step without a result",
         ),
         pytest.param(
+            'run = ["kill-broker --coordinator", "kill-broker 1 --check", '
+            '"start-broker --coordinator"]',
+            "kill-broker 1 --check: its check has no result",
+            id="check of a step that cannot begin",
+            marks=pytest.mark.long,
+        ),
+        pytest.param(
             'run = "remove-broker 1"',
             "remove-broker 1: broker 1 cannot be removed",
             id="no step succeeds",
@@ -150,7 +157,7 @@ def test_a_check_whose_broker_is_down_already_fails_no_run(
     tmp_path: Path, live_home: object
 ) -> None:
     scenario = tmp_path / "mine.toml"
-    steps = 'run = ["kill-broker 2", "kill-broker 2 --check", "start-broker 2"]'
+    steps = 'run = ["kill-broker 2", "pause-broker 3 --for 1s", "kill-broker 2 --check", "repair"]'
     scenario.write_text(f'duration = "8s"\n[load]\nrate = 50\n[[steps]]\nat = "0s"\n{steps}')
     result = kcluster("chaos", "run", str(scenario))
     assert result.returncode == 0, result.stdout + result.stderr

@@ -113,6 +113,16 @@ def test_the_suggested_rule_keeps_no_letters_beside_a_repeated_number(read: Read
     assert b"annie" not in masked(read(f"{rules}\n{suggested}"), original).value
 
 
+def test_the_suggested_rule_keeps_a_key_equal_to_the_id_that_it_repeats(read: Read) -> None:
+    rules = '[t]\nvalue.id = "digits"'
+    original = order(key="DE21031067", id="DE21031067")
+    with pytest.raises(UsageError) as caught:
+        masked(read(rules), original)
+    suggested = caught.value.hint.partition(", or ")[0]
+    result = masked(read(f"{rules}\n{suggested}"), original)
+    assert result.key.decode() == json.loads(result.value)["id"] != "DE21031067"
+
+
 def test_a_part_of_a_longer_number_is_no_repeat(read: Read) -> None:
     masked(read('[t]\nvalue.id = "digits"'), order(id=17670012, at=1767001234567))
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import subprocess
 import time
 from collections.abc import Callable
@@ -15,8 +16,8 @@ from kcluster.basics.command_hints import variables_for_cluster
 from kcluster.basics.interpreter import child_environment, python_command
 from kcluster.cluster.operations.repair import repair
 from kcluster.cluster.process_connections import ProcessConnections
-from kcluster.errors import EXIT_CHECK_FAILED, InvalidInput, NotFound, UsageError
-from kcluster.observe.event_traces import ChaosTrace, Died, trace_of
+from kcluster.errors import EXIT_CHECK_FAILED, InvalidInput, NotFound, NotRunning, UsageError
+from kcluster.observe.event_traces import Died, trace_of
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.datadir.journal import last_events
 from kcluster.supervisor_client.directories import cluster_directory
@@ -78,6 +79,16 @@ def find_command_error(scenario: Scenario) -> UsageError | None:
     env = child_environment()
     completed = subprocess.run(checker, env=env, input=commands, capture_output=True, check=False)
     return _step_error(completed.stdout, completed.returncode)
+
+
+def _lacks_result_of_check(words: list[str], failure: UsageError, before: ClusterSnapshot) -> bool:
+    """Return whether a command that has failed owes the result of a check. It owes none if it was
+    refused for its arguments, or names a broker that was down already."""
+    if not any(word.partition("=")[0] in CHECK_OPTIONS for word in words):
+        return False
+    named = set(itertools.takewhile(str.isdigit, words[1:]))
+    is_down = any(str(broker.id) in named and broker.pid is None for broker in before.brokers)
+    return not (is_down or isinstance(failure, InvalidInput | NotFound | NotRunning))
 
 
 def _step_error(stdout: bytes, exit_code: int) -> UsageError | None:
@@ -194,6 +205,10 @@ class StepRunner:
             return set()
         if failure := self._run_command(words, is_over):
             self._errors[text] = failure
+            if _lacks_result_of_check(words, failure, state):
+                self.failed_checks.add(
+                    f"{' '.join(words)}: its check has no result: {failure.what}"
+                )
         else:
             self._succeeded.add(text)
             if missing_fault_target(words, state):
@@ -201,13 +216,9 @@ class StepRunner:
         events = [event for event in self._recent_events(started_ms) if event.at_ms >= started_ms]
         problem = failure.what if failure else ""
         self._note(command_effect_time_ms(events, started_ms), " ".join(words), problem)
-        has_check = any(word.partition("=")[0] in CHECK_OPTIONS for word in words)
         silently_dead = set()
         for event in events:
             trace = trace_of(event)
-            # Without a fault, as when its broker is down already, a command had nothing to check.
-            if failure and has_check and isinstance(trace, ChaosTrace | Died):
-                self.failed_checks.add(f"{' '.join(words)}: its check has no result: {problem}")
             if isinstance(trace, Died) and trace.is_silent:
                 silently_dead.add(event.broker)
         return silently_dead

@@ -126,17 +126,18 @@ def find_repeats(masker: RecordMasker) -> Iterator[Repeat]:
         rule = repeated_rule(text, may_equal=path[0] != "value")
         if rule and not _is_within(path, maps):
             is_quoted = path[:1] in whole_parts
-            mask = f'{toml_key(path, is_quoted=is_quoted)} = "{_kind_to_suggest(rule, text)}"'
+            kind = _kind_to_suggest(rule, text, is_equal=text.casefold() in equal)
+            mask = f'{toml_key(path, is_quoted=is_quoted)} = "{kind}"'
             yield _field_repeat(path, rule, mask, toml_key(kept_path, is_quoted=is_quoted))
     for path, number in masker.clear_integers:
         if rule := replaced.get(number):
             yield _field_repeat(path, rule, f'{toml_key(path)} = "{INTEGER}"', toml_key(path))
 
 
-def _kind_to_suggest(rule: MaskRule, text: str) -> str:
-    """Return a kind that masks all of a text which repeats the value of `rule`. The kind `digits`
-    keeps letters, and those may be a name."""
-    if rule.kind == "digits" and not any(map(str.isalpha, text)):
+def _kind_to_suggest(rule: MaskRule, text: str, *, is_equal: bool) -> str:
+    """Return the kind for a text that repeats the value of `rule`, or `is_equal` to it. The kind
+    `digits` keeps letters, and those around the value may be a name."""
+    if rule.kind == "digits" and (is_equal or not any(map(str.isalpha, text))):
         return rule.kind
     return rule.kind if rule.kind in ("email", "name", "uuid") else "text"
 
