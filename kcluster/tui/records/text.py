@@ -94,7 +94,8 @@ def _format_if_json(text: str, indent: int, *, is_cut: bool) -> str:
     if not text.lstrip().startswith(("{", "[", '"')):
         return text
     try:
-        if indent > 0:  # This limits the depth, with whose square the indented text grows.
+        if indent > 0:
+            # Indented text grows with the square of the depth, and this parser limits the depth.
             json_text.parse(text)
         text = msgspec.json.format(text, indent=indent)
     except ValueError, RecursionError:

@@ -82,8 +82,8 @@ def find_command_error(scenario: Scenario) -> UsageError | None:
 
 
 def _lacks_result_of_check(words: list[str], failure: UsageError, before: ClusterSnapshot) -> bool:
-    """Return whether a command that has failed owes the result of a check. It owes none if it was
-    refused for its arguments, or names a broker that was down already."""
+    """Return whether a failed command has left its check without a result. There was nothing to
+    check if its arguments were refused, or if the cluster or the named broker was down already."""
     if not any(word.partition("=")[0] in CHECK_OPTIONS for word in words):
         return False
     named = set(itertools.takewhile(str.isdigit, words[1:]))

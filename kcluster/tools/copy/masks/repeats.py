@@ -135,8 +135,8 @@ def find_repeats(masker: RecordMasker) -> Iterator[Repeat]:
 
 
 def _kind_to_suggest(rule: MaskRule, text: str, *, is_equal: bool) -> str:
-    """Return the kind for a text that repeats the value of `rule`, or `is_equal` to it. The kind
-    `digits` keeps letters, and those around the value may be a name."""
+    """Return the kind to suggest for a text that repeats the value of `rule`. `is_equal` says that
+    the text is only that value. Otherwise `digits` could keep a name that stands beside it."""
     if rule.kind == "digits" and (is_equal or not any(map(str.isalpha, text))):
         return rule.kind
     return rule.kind if rule.kind in ("email", "name", "uuid") else "text"
