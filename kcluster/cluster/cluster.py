@@ -65,7 +65,7 @@ from kcluster.cluster.user_warnings import warn_caller
 from kcluster.cluster.waiting import WAIT_S
 from kcluster.config.values import stringify_configs
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.errors import ArgumentError
+from kcluster.errors import ArgumentError, NotFound
 from kcluster.observe.clients import client_requests, connected_clients, producer_connections
 from kcluster.observe.diagnosis.problems import ENDED
 from kcluster.observe.snapshot import ClusterSnapshot
@@ -625,11 +625,13 @@ class Cluster:
     def evict(self, group_id: GroupLike, *members: str) -> list[str]:
         """Remove these members from a group, or all, and return their member ids.
 
-        A member is named by its member id or its instance id. See `Admin.remove_members`. A group
-        that does not exist causes a UserWarning."""
+        A member is named by its member id or its instance id. See `Admin.remove_members`. Raises
+        NotFound when the group does not exist."""
         removed = self._own_admin.remove_members(group_id, members or None)
         if not removed and self._own_admin.describe_group(group_id).state == DEAD:
-            warn_caller(f"evict has removed no member, because there is no group {group_id}")
+            why = "its id may be misspelt, or no member has joined it yet"
+            hint = f"cluster.wait_for_group({group_id!r}) before the eviction"
+            raise NotFound(f"there is no group {group_id}", why, hint)
         return removed
 
     @checks_arguments
@@ -646,7 +648,7 @@ class Cluster:
 
         Returns at once, or raises UsageError if the scenario cannot begin. Its end raises
         CheckFailed if a topic has lost acknowledged records, or an outage in the report is longer
-        than `max_outage` seconds; ordinary failovers and failing requests are no such outages. It
+        than `max_outage` seconds; failing requests are no such outage. It
         raises Unhealthy if fewer than `min_faults` faults were triggered; `report` has the verdict
         anyway. `repair` and `reset` end the scenario. If the program exits
         first, the process of the scenario repairs the cluster and exits."""
@@ -678,13 +680,15 @@ class Cluster:
         cluster is not read again, and neither are its seed records."""
         self._reset(permit_deletion(self.directory, "reset", self._caller), file)
 
-    def _reset(self, permit: DeletionPermit, file: str | Path | None) -> None:
+    def _reset(self, permit: DeletionPermit, file: str | Path | None) -> list[Path]:
+        """Reset the cluster, and return the files and directories from which it was filled."""
         added_file = Path(file).expanduser().absolute() if file else None
         content = reset.plan_content(self._local, self._content, self.schemas, added_file)
         self._heal_and_start_all()
         reset.empty(permit, self._local, content)
         self._reassignments.forget_all_moves()
         reset.refill(self._local, content, _warn)
+        return [path for project in content.projects for path in project.input_paths()]
 
     def _heal_and_start_all(self, timeout: float | None = None) -> None:
         for scenario in self._scenarios:

@@ -10,7 +10,7 @@ import pytest
 
 from kcluster import AsyncCluster, Cluster
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.errors import ApiError, ArgumentError, InvalidInput, UsageError
+from kcluster.errors import ApiError, ArgumentError, InvalidInput, NotFound, UsageError
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.request_fault import RequestFault
 from tests.support.commands import kcluster
@@ -85,9 +85,9 @@ def test_heal_refuses_a_fault_of_another_cluster(cluster: Cluster) -> None:
     assert cluster.fault.active() == []
 
 
-def test_evict_warns_of_a_group_that_does_not_exist(cluster: Cluster) -> None:
-    with pytest.warns(UserWarning, match="there is no group typo"):
-        assert cluster.evict("typo") == []
+def test_evict_refuses_a_group_that_does_not_exist(cluster: Cluster) -> None:
+    with pytest.raises(NotFound, match="there is no group typo"):
+        cluster.evict("typo")
 
 
 def test_heal_ends_all_faults_and_resumes_brokers(cluster: Cluster) -> None:

@@ -6,7 +6,7 @@ import asyncio
 import threading
 import time
 import warnings
-from functools import reduce
+from functools import partial, reduce
 from typing import Any
 
 import pytest
@@ -63,14 +63,17 @@ def test_a_wrong_argument_is_refused_before_the_record_is_written(
 
 
 def test_each_line_that_awaits_a_method_gets_its_own_warning(cluster: Cluster) -> None:
-    async def evict_four_times(same: AsyncCluster) -> None:
-        await same.evict("missing")
-        await same.evict("missing")
-        await asyncio.gather(same.evict("missing"), same.evict("missing"))
+    cluster.topic("orders", num_partitions=1)
+
+    async def warn_four_times(same: AsyncCluster) -> None:
+        inject = partial(same.fault.request, "Produce", delay=0.001, topic="orders-7")
+        await inject()
+        await inject()
+        await asyncio.gather(inject(), inject())
 
     with AsyncCluster.of(cluster) as same, warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("default", UserWarning)
-        asyncio.run(evict_four_times(same))
+        asyncio.run(warn_four_times(same))
     assert [warning.filename for warning in caught[:2]] == [__file__] * 2
     assert len(caught) == 4
 

@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"reflect"
 	"strings"
 	"sync"
@@ -95,6 +96,7 @@ func Start(t testing.TB) *Cluster {
 			t.Log("warning: " + warning)
 		}
 		t.Cleanup(func() { t.Helper(); reportFailure(t) })
+		running.showInputsToTestCache()
 	}
 	return running.cluster(t)
 }
@@ -209,6 +211,7 @@ func reportFailure(t testing.TB) {
 type process struct {
 	Name, Bootstrap string
 	Environment     map[string]string
+	inputs          []string // The last reset has read these files.
 	command         *exec.Cmd
 	input           io.WriteCloser
 	answers         *json.Decoder
@@ -238,12 +241,29 @@ func (p *process) cluster(t tester) *Cluster {
 }
 
 func (p *process) reset() (string, error) {
-	var shown struct{ Warning string }
+	var shown struct {
+		Warning string
+		Inputs  []string
+	}
 	output, err := p.ask("reset", "-o", "json")
 	if err == nil {
 		err = json.Unmarshal([]byte(output), &shown)
 	}
+	p.inputs = shown.Inputs
 	return shown.Warning, err
+}
+
+// showInputsToTestCache looks at the files that kcluster has read, and at the places where it
+// would find a new kcluster.toml. `go test` repeats a cached pass unless a file has changed that
+// the test process itself has looked at (`go help test`).
+func (p *process) showInputsToTestCache() {
+	for _, file := range p.inputs {
+		_, _ = os.Stat(file)
+	}
+	here, _ := os.Getwd()
+	for last := ""; here != last; last, here = here, filepath.Dir(here) {
+		_, _ = os.Stat(filepath.Join(here, "kcluster.toml"))
+	}
 }
 
 func (p *process) ask(words ...string) (string, error) {

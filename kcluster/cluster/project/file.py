@@ -25,7 +25,7 @@ from kcluster.supervisor_client.emulated_release import parse_kafka_release
 from kcluster.supervisor_client.option_names import check_start_configs
 from kcluster.supervisor_client.passwords import ADMIN
 from kcluster.text_formats.jsonl import InputRecord
-from kcluster.text_formats.record_file import read_records
+from kcluster.text_formats.record_file import path_without_format, read_records
 from kcluster.text_formats.toml_keys import flatten_table, locate_key, value_as_option_text
 from kcluster.wire.acl import CLUSTER_NAME, EVERYTHING, Acl, Permission
 
@@ -150,14 +150,30 @@ class Project:
         for index, table in self.schemas.items():
             texts = {table.subject: table.text.encode()}
             if table.path:
-                from kcluster.registry.schema_files import ENDINGS, read_file_start  # noqa: PLC0415 - rarely needed
+                from kcluster.registry.schema_files import read_file_start  # noqa: PLC0415 - rarely needed
 
-                path = self.resolve_path(table.path)
-                inside = [child for child in path.rglob("*.*") if child.suffix.lower() in ENDINGS]
-                files = filter(Path.is_file, [path, *inside])
+                files = filter(Path.is_file, self._schema_paths(table))
                 texts = {table.subject or file.stem: read_file_start(file) for file in files}
             for subject, text in texts.items():
                 yield f"subject {subject}", ("schemas", index), text
+
+    def _schema_paths(self, table: t.SchemaTable) -> list[Path]:
+        """Return the path of a table, and the schema files below that path."""
+        from kcluster.registry.schema_files import ENDINGS  # noqa: PLC0415 - rarely needed
+
+        path = self.resolve_path(table.path)
+        return [path, *(child for child in path.rglob("*.*") if child.suffix.lower() in ENDINGS)]
+
+    def input_paths(self) -> Iterator[Path]:
+        """Yield the path of the file itself, and those of its seed records and schemas."""
+        if self.path:
+            yield self.path
+        for topic in self.topics.values():
+            if topic.records:
+                yield self.resolve_path(".") / path_without_format(topic.records)
+        for table in self.schemas.values():
+            if table.path:
+                yield from self._schema_paths(table)
 
     def resolve_path(self, path: str) -> Path:
         """Return a path from the file, taken as relative to the directory of the file."""
