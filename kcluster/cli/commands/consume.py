@@ -149,8 +149,9 @@ def consume(
     ),
     strict: bool | None = option(
         "--strict/--no-strict",
-        "Whether a rule of --mask that finds nothing, or a topic without a rule, is an error. By"
-        " default it is. With --strict, so is a table for a topic that is not read.",
+        "Whether a doubt about the rules of --mask is an error, such as a rule that finds nothing,"
+        " a topic without a rule, or a field that is named like a masked one. By default it is."
+        " With --strict, so is a table for a topic that is not read.",
     ),
     decode: Decodes = True,
     registry: RegistryUrl = None,

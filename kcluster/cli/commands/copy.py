@@ -70,8 +70,9 @@ def copy(
     mask: Path | None = option("--mask FILE", "Replace personal fields by the rules in this file."),
     strict: bool | None = option(
         "--strict/--no-strict",
-        "Whether a rule of --mask that finds nothing, or a topic without a rule, is an error. By"
-        " default it is. With --strict, so is a table for a topic that is not copied.",
+        "Whether a doubt about the rules of --mask is an error, such as a rule that finds nothing,"
+        " a topic without a rule, or a field that is named like a masked one. By default it is."
+        " With --strict, so is a table for a topic that is not copied.",
     ),
     no_schemas: bool = flag(
         "--no-schemas",

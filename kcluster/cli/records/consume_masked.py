@@ -43,7 +43,7 @@ def open_masker(
     warned = set[str]()
 
     def warn_once(texts: Iterable[tuple[str, str]]) -> None:
-        for line in (f"{topic}: {text}" for topic, text in texts if text):
+        for line in (f"{topic}: {text}" for topic, text in texts):
             # Warnings are printed even with --quiet, like the plan of a copy.
             if line not in warned:
                 warned.add(line)
@@ -88,10 +88,8 @@ def open_masker(
     tables = list(masks.unused_rule_table_warnings([topic.name for topic in here], names))
     refuse_or_warn(tables, "no record was printed", is_strict=bool(strict))
     refuse_or_warn(masks.check_rules(names), "no record was printed")
-    warn_once((name, masks.unmasked_duplicates_warning(name)) for name in names)
     yield mask_records
     warn_once(masks.result_notes(names))
-    warn_once((name, masks.unmasked_duplicates_warning(name)) for name in names)
 
 
 def _mask_error(what: str, why: str, hint: str) -> UsageError:

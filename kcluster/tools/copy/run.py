@@ -241,9 +241,6 @@ class ClusterCopy:
             self._classify_warnings(
                 self._masks.check_rules(names), refusals, warnings, is_strict=is_strict
             )
-            for name in names:
-                if text := self._masks.unmasked_duplicates_warning(name):
-                    warnings.append(CopyProblem(name, text))
         return plans, refusals
 
     def _classify_warnings(

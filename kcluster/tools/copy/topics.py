@@ -121,7 +121,8 @@ class TargetTopics:
             _raise_if_temporary(error)
             plan.refusal = f"the target does not create it: {_error_text(error)}"
             return plan
-        self._count_and_check_retention(plan, self._plan_settings(plan, defaults))
+        source = _read_configs(self._source, plan.name)
+        self._count_and_check_retention(plan, source, self._plan_settings(plan, source, defaults))
         return plan
 
     def _plan_replicas(self, plan: TopicPlan, topic: Topic) -> Values:
@@ -160,13 +161,15 @@ class TargetTopics:
             _raise_if_temporary(error)
             return {}
 
-    def _plan_settings(self, plan: TopicPlan, defaults: Values) -> Values:
+    def _plan_settings(
+        self, plan: TopicPlan, source: list[Config] | None, defaults: Values
+    ) -> Values:
         """Add to the plan the settings that the target's topic has during and after the copy.
 
-        Return the values that are in effect after it.
+        `source` has the settings of the source's topic, if they can be read. Return the values that
+        are in effect after the copy.
         """
         overrides = dict(self._request.config)
-        source = _read_configs(self._source, plan.name)
         target_configs = _read_configs(self._target, plan.name) if plan.partitions_before else None
         present = defaults | {config.name: config.value or "" for config in target_configs or ()}
         topic_level_names = {
@@ -247,7 +250,15 @@ class TargetTopics:
         plan.refusal = f"the target would delete more, since the copy changes its {changes}"
         keep = " ".join(f"-X {name}={before[name]}" for name in names)
         change = " ".join(f"-X {name}={after[name]}" for name in names)
-        plan.refusal_hint = f"{keep} to keep the target's settings, or {change} to change them"
+        choice = f"{keep} to keep the target's settings, or {change} to change them"
+        plan.refusal_hint = self._hint_for_one_topic(plan, choice)
+
+    def _hint_for_one_topic(self, plan: TopicPlan, options: str) -> str:
+        """Return a hint with -X options. They could let the other topics of the same command delete
+        records, so these have to be copied separately."""
+        if list(self._request.topics) == [plan.name]:
+            return options
+        return f"copy {plan.name} alone, because -X applies to all topics of a command: {options}"
 
     def _accepted_settings(self, plan: TopicPlan, values: Values) -> Values:
         """Return the settings that the target allows. The plan gets a note about the others."""
@@ -263,9 +274,14 @@ class TargetTopics:
                 plan.notes.append(f"{text}, so it is left out: {_error_text(error)}")
         return {name: value for name, value in sorted(values.items()) if name not in refused}
 
-    def _count_and_check_retention(self, plan: TopicPlan, values: Values) -> None:
+    def _count_and_check_retention(
+        self, plan: TopicPlan, source: list[Config] | None, values: Values
+    ) -> None:
         """Count the offsets, and refuse a retention that deletes records right after the copy,
-        unless -X gives it."""
+        unless -X gives it.
+
+        Kafka deletes whole segments, so most topics that are in use begin with a few expired
+        records. These are no reason to refuse a target that has the retention of the source."""
         partitions = [TopicPartition(plan.name, index) for index in range(plan.partitions)]
         ends = self._source.offsets(partitions)
 
@@ -298,11 +314,14 @@ class TargetTopics:
         if old > 0:
             count = pluralize(old, "record")
             loss = f"up to {count} will be deleted right after the copy, as older than {retention}"
-            if "retention.ms" in self._request.config:
+            source_values = {config.name: config.value or "" for config in source or ()}
+            is_as_in_source = old < selected and topic_configs.retention_ms(source_values) == age_ms
+            if is_as_in_source or "retention.ms" in self._request.config:
                 plan.notes.append(f"{loss}; {keep}")
             elif not plan.refusal:
                 plan.refusal = loss
-                plan.refusal_hint = f"{keep}, and -X retention.ms={age_ms} accepts their deletion"
+                choice = f"{keep}, and -X retention.ms={age_ms} accepts their deletion"
+                plan.refusal_hint = self._hint_for_one_topic(plan, choice)
         elif self._request.has_record_filter:
             plan.notes.append(f"{retention} counts from the timestamps of the records; {keep}")
 

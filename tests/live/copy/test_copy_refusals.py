@@ -187,3 +187,27 @@ def test_only_the_settings_that_a_copy_has_made_follow_the_source(
     with pytest.raises(UsageError) as caught:
         target.copy("follows", source=source)
     assert "retention.ms from -1 to 8000000" in caught.value.why
+
+
+def test_a_topic_that_begins_with_expired_records_is_copied_with_its_own_retention(
+    source: Cluster, target: Cluster
+) -> None:
+    write(source, "in-use", [b"expired"], timestamp_ms=1_000_000)
+    write(source, "in-use", [b"new"])
+    source.topic("for-ever", num_partitions=1, config={"retention.ms": -1})
+    write(source, "for-ever", [b"old"], timestamp_ms=1_000_000)
+    target.copy(["in-use", "for-ever"], source=source)
+    assert target.topic("in-use").records()[-1].value == b"new"
+    with target.admin() as admin:
+        configs = {config.name: config.value for config in admin.configs("for-ever")}
+    assert configs["retention.ms"] == "-1"
+
+
+def test_a_hint_offers_no_retention_for_the_other_topics_of_the_command(
+    source: Cluster, target: Cluster
+) -> None:
+    write(source, "all-expired", [b"1"], timestamp_ms=1_000_000)
+    write(source, "beside", [b"1"])
+    with pytest.raises(UsageError) as caught:
+        target.copy(["all-expired", "beside"], source=source)
+    assert caught.value.hint.startswith("copy all-expired alone")

@@ -177,8 +177,10 @@ def test_a_key_that_repeats_a_masked_field_is_refused_until_it_has_a_rule(source
     with source.cluster.producer() as producer:
         producer.send(source.name, FITTING, b"ann@private.org", [("email", b"other")])
     assert_refused(source.consume(EMAIL, "--no-strict"), 'try: key = "email"')
-    assert_masked(result := source.consume(f'{EMAIL}\nkey = "email"', "-q"))
-    assert result.stderr.count("no rule: header.email") == 1
+    rules = f'{EMAIL}\nkey = "email"'
+    assert_refused(source.consume(rules), 'try: header.email = "email"')
+    assert_masked(result := source.consume(rules, "-q", "--no-strict"))
+    assert result.stderr.count("header.email has no rule") == 1
 
 
 @pytest.mark.extended

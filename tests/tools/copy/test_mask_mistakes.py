@@ -127,12 +127,50 @@ def test_a_similar_field_in_the_records_that_lack_the_field_is_a_doubt(read: Rea
     assert "records have value.mail, without a rule" in warning.text
 
 
-def test_fields_with_the_name_or_the_common_value_of_a_masked_one_are_named(read: Read) -> None:
+def test_fields_with_the_name_or_the_common_value_of_a_masked_one_are_doubts(read: Read) -> None:
     masks = read('[t]\nvalue.by.email = "email"\nvalue.shop.email = "keep"')
     word = "Hamburg"
     value = {"by": {"email": word}, "to": {"email": "b"}, "login": word, "shop": {"email": word}}
-    masks.dry_run_on_record("t", Record(json.dumps(value).encode()))
-    assert masks.unmasked_duplicates_warning("t").endswith("no rule: value.login, value.to.email")
+    name, same_value = mask_warnings(masks, value)
+    assert name.text.startswith("value.to.email has no rule, and the name of")
+    assert same_value.text.startswith("value.login has no rule, and the value of")
+    assert not name.is_mistake
+    assert not same_value.is_mistake
+
+
+@pytest.mark.parametrize("field", ["billing", "billing address", "a.b"])
+def test_the_hint_for_a_field_with_the_name_of_a_masked_one_ends_the_doubt(
+    read: Read, field: str
+) -> None:
+    rules = '[t]\nvalue.by.email = "email"\n'
+    value = {"by": {"email": ANN}, field: [{"EMail": "bob@shop.test"}]}
+    [warning] = mask_warnings(read(rules), value)
+    rule = warning.hint.partition(", or ")[0]
+    assert mask_warnings(read(rules + rule), value) == []
+    assert mask_warnings(read(rules + rule.replace('= "email"', '= "keep"')), value) == []
+
+
+@pytest.mark.parametrize(
+    ("value", "is_doubt"),
+    [
+        ("1984-03-27", True),
+        ("85123.75", True),
+        ("9.99", False),
+        ("1000.00", False),
+        ("unknown", False),
+    ],
+)
+def test_a_repeated_date_or_amount_is_a_doubt(read: Read, value: str, is_doubt: bool) -> None:
+    masks = read('[t]\nvalue.secret = "text"')
+    content = json.dumps({"secret": value, "profile": {"copy": value}}).encode()
+    masks.dry_run_on_record("t", Record(content, key=value.encode()))
+    places = {warning.text.split()[0] for warning in masks.check_rules(["t"])}
+    assert places == ({"key", "value.profile.copy"} if is_doubt else set())
+
+
+def test_a_field_named_key_is_not_taken_for_the_masked_key(read: Read) -> None:
+    masks = read('[t]\nkey = "text"')
+    masks.dry_run_on_record("t", Record(b'{"tags": [{"key": "env"}]}', key=b"ann"))
     assert masks.check_rules(["t"]) == []
 
 

@@ -16,7 +16,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from kcluster.basics.wording import join_truncated, printable
+from kcluster.basics.wording import printable
 from kcluster.errors import UsageError
 from kcluster.registry.client import RegistryClient, RegistryRefused
 from kcluster.registry.formats.schema import InvalidSchema
@@ -25,13 +25,14 @@ from kcluster.tools.copy.masks.field_search import Searches
 from kcluster.tools.copy.masks.fields import FieldMasker
 from kcluster.tools.copy.masks.pseudonyms import Pseudonymizer, read_secret
 from kcluster.tools.copy.masks.records import RecordMasker, initial_searches
-from kcluster.tools.copy.masks.repeats import find_repeats, is_distinctive, is_uncommon, may_repeat
+from kcluster.tools.copy.masks.repeats import find_repeats, is_doubtful, may_repeat
 from kcluster.tools.copy.masks.rules import (
     FieldPath,
     MaskRule,
     normalize_name,
     path_text,
     read_rules,
+    toml_key,
 )
 from kcluster.tools.copy.masks.schema_versions import (
     VersionFields,
@@ -47,7 +48,7 @@ PATH_LENGTH_MAX: Final = 500
 """A set of paths stops growing at `PATHS_MAX`, and skips paths of more than `PATH_LENGTH_MAX`
 characters, because a map can have any keys."""
 NAMED_MAX: Final = 12
-"""A sentence names at most so many fields."""
+"""The warnings of one kind name at most so many fields of a topic."""
 
 NO_STRICT: Final = "--no-strict, which makes this a warning"
 """The hint for a refused `MaskWarning` that has none of its own."""
@@ -107,9 +108,9 @@ class _TopicMaskState:
     """The schemas of keys and of values that were compared with their neighbouring versions."""
     warnings: dict[MaskWarning, None] = field(default_factory=dict)
     """The warnings about the topic's schemas, and about records that cannot be masked."""
-    duplicates: _BoundedPathSet = field(default_factory=_BoundedPathSet)
-    """The fields without a rule that have the name of a masked field, or its value if that value
-    may be equal by chance."""
+    look_alikes: dict[FieldPath, MaskWarning] = field(default_factory=dict)
+    """The first `NAMED_MAX` fields without a rule that have the name of a masked field, or its
+    value if that value may be equal by chance."""
     lists_fields: bool = False
     """Whether a record has needed the full search for repeats. Later records probably need it too,
     so their fields are listed at once."""
@@ -193,14 +194,8 @@ class TopicMasker:
         for repeat in repeats:
             if len(topic.warnings) < NAMED_MAX or not topic.has_mistake:
                 topic.warnings[MaskWarning(name, repeat.text, repeat.hint, is_mistake=True)] = None
+        _warn_about_look_alikes(topic, masker)
         _warn_about_kept_letters(topic, masker)
-
-    def unmasked_duplicates_warning(self, name: str) -> str:
-        """Return a sentence about unmasked fields of a topic that may repeat masked data, or "" if
-        it has none. It is not a `MaskWarning`, because most records have an `id` or a `name` in
-        several places."""
-        paths = join_truncated(map(path_text, self._topic_state(name).duplicates), NAMED_MAX)
-        return paths and f"these have the name or the value of a masked field, and no rule: {paths}"
 
     def check_rules(self, names: Collection[str]) -> list[MaskWarning]:
         """Return the warnings about the rules of these topics, based on their schemas and on the
@@ -247,6 +242,7 @@ class TopicMasker:
     def _check_topic_rules(self, topic: _TopicMaskState) -> Iterator[MaskWarning]:
         name = topic.name
         yield from topic.warnings
+        yield from topic.look_alikes.values()
         if not topic.uses:
             hint = f'rules under ["{name}"], or value = "keep" there if it has no personal data'
             yield MaskWarning(name, "it has no rule, so it is copied unmasked", hint)
@@ -266,7 +262,7 @@ class TopicMasker:
                 yield MaskWarning(name, text)
             elif not is_found and rule.path[1:]:
                 text = f"{rule} cannot be checked, as there is no record and no schema"
-                yield MaskWarning(name, text)
+                yield MaskWarning(name, text, f"a command without {name}, or {NO_STRICT}")
 
     # --- the copy
 
@@ -316,6 +312,7 @@ class TopicMasker:
             use.elsewhere_in_output = use.elsewhere_in_output or path
         if is_sample:
             _track_unmasked_fields(topic, masker)
+            _warn_about_look_alikes(topic, masker)
             _warn_about_kept_letters(topic, masker)
         return masked
 
@@ -381,22 +378,30 @@ def _covers(outer: MaskRule, rule: MaskRule) -> bool:
 
 
 def _track_unmasked_fields(topic: _TopicMaskState, masker: FieldMasker) -> None:
-    """Note the fields without a rule that a rule may have been meant for, and those that have the
-    name or the value of a masked field."""
+    """Note the fields without a rule that a rule may have been meant for."""
     for rule, use in topic.uses.items():
         if rule not in masker.found_rules and rule not in masker.elsewhere:
             use.instead.add(masker.clear)
-    names = {rule.path[-1] for rule in masker.masked.values()}
-    same_value = [
-        path
-        for path, text in masker.clear_texts
-        if text in masker.replaced
-        and path[0] == "value"  # In the key and in a header, such a value is refused.
-        and is_uncommon(text)
-        and not is_distinctive(text)
-    ]
-    same_name = [path for path in masker.clear if normalize_name(path[-1]) in names and path[1:]]
-    topic.duplicates.add(same_value + same_name)
+
+
+def _warn_about_look_alikes(topic: _TopicMaskState, masker: RecordMasker) -> None:
+    """Schemas are not searched, because a Protobuf file does not say which of its message types the
+    records have, and a nested type has the same fields at the top level."""
+    for path, what, rule in _find_look_alikes(masker):
+        if path not in topic.look_alikes and len(topic.look_alikes) < NAMED_MAX:
+            text = f"{path_text(path)} has no rule, and the {what} of a field that {rule} masks"
+            topic.look_alikes[path] = MaskWarning(topic.name, text, _suggest_rule(path, rule))
+
+
+def _find_look_alikes(masker: FieldMasker) -> Iterator[tuple[FieldPath, str, MaskRule]]:
+    """Yield each field without a rule that has the "name" or the "value" of a masked field."""
+    by_name = {rule.path[-1]: rule for rule in masker.masked.values() if rule.path[1:]}
+    for path in masker.clear:
+        if path[1:] and (rule := by_name.get(normalize_name(path[-1]))):
+            yield path, "name", rule
+    for path, text in masker.clear_texts:
+        if (rule := masker.replaced.get(text)) and is_doubtful(text, path):
+            yield path, "value", rule
 
 
 def _warn_about_kept_letters(topic: _TopicMaskState, masker: FieldMasker) -> None:
@@ -415,4 +420,4 @@ def _typo_message(rule: MaskRule, near: FieldPath) -> str:
 
 
 def _suggest_rule(path: FieldPath, rule: MaskRule) -> str:
-    return f'{path_text(path)} = "{printable(rule.kind)}", or "keep" if it has no personal data'
+    return f'{toml_key(path)} = "{printable(rule.kind)}", or "keep" if it has no personal data'

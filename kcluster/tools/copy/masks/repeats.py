@@ -22,8 +22,9 @@ VARIETY_MIN: Final = 3
 DISTINCTIVE_LENGTH_MIN: Final = 8
 DISTINCTIVE_VARIETY_MIN: Final = 5
 
+_DATE_OR_AMOUNT: Final = re.compile(r"-?\d+\.\d+|\d{4}-\d\d-\d\d([T ].*)?", re.IGNORECASE)
 _COMMON: Final = re.compile(
-    r"-?\d+\.\d+|\d{4}-\d\d-\d\d([T ].*)?|unknown|undefined|default|anonymous", re.IGNORECASE
+    f"{_DATE_OR_AMOUNT.pattern}|unknown|undefined|default|anonymous", re.IGNORECASE
 )
 """An amount with a fraction, a date or a placeholder."""
 _WORD: Final = re.compile(r"[^\W\d]+")
@@ -45,6 +46,14 @@ def is_distinctive(text: str) -> bool:
     """Whether any field is unlikely to contain this value by chance."""
     is_varied = len(text) >= DISTINCTIVE_LENGTH_MIN and len(set(text)) >= DISTINCTIVE_VARIETY_MIN
     return is_varied and not (_WORD.fullmatch(text) or _COMMON.fullmatch(text))
+
+
+def is_doubtful(text: str, path: FieldPath) -> bool:
+    """Whether this place may have a masked value on purpose or by chance. `find_repeats` does not
+    report such a place."""
+    if _DATE_OR_AMOUNT.fullmatch(text):
+        return len(text) >= LENGTH_MIN and len(set(text)) > VARIETY_MIN
+    return path[0] == "value" and is_uncommon(text) and not is_distinctive(text)
 
 
 def may_repeat(masked: Record, replaced: Mapping[str, MaskRule]) -> bool:
