@@ -38,7 +38,8 @@ MaxOutage = Annotated[
     str | None,
     shared_option(
         "--max-outage TIME",
-        "Exit with code 11 if a partition in the report takes no writes for longer than this.",
+        "Exit with code 11 if a partition takes no writes for longer than this, even during an"
+        " ordinary failover.",
     ),
 ]
 

@@ -71,12 +71,14 @@ class ImpactWatch:
     def examine(
         self, own_topics: Container[str] = (), max_outage_ms: int | None = None
     ) -> TopicImpact:
-        """Return what has happened to all topics but these since the watch was created."""
+        """Return what has happened to all topics but these since the watch was created. An outage
+        that exceeds `max_outage_ms` is listed even if it is in these topics, or an ordinary
+        failover."""
         impact = TopicImpact(unknown=self._error, are_losses_known=False)
         begun_s = clock.monotonic()
         try:
             while self._before is not None and self._before.image is not None:
-                impact, wait_s = self._examine_now(self._before, own_topics)
+                impact, wait_s = self._examine_now(self._before, own_topics, max_outage_ms)
                 if clock.monotonic() >= begun_s + wait_s:
                     break
                 clock.sleep(POLL_S)
@@ -84,7 +86,9 @@ class ImpactWatch:
             impact = TopicImpact(unknown=_describe_error(error), are_losses_known=False)
         return replace(impact, max_outage_ms=max_outage_ms)
 
-    def _examine_now(self, before: _State, own_topics: Container[str]) -> tuple[TopicImpact, float]:
+    def _examine_now(
+        self, before: _State, own_topics: Container[str], max_outage_ms: int | None
+    ) -> tuple[TopicImpact, float]:
         """Return the impact so far, and for how many seconds more events are worth waiting for."""
         after = self._read_state(last_image=before.image)
         end_ns = clock.monotonic_ns()
@@ -114,10 +118,17 @@ class ImpactWatch:
             impact = TopicImpact(losses=losses, unknown=MISSING_EVENTS)
             return impact, 0.0 if timeline.gaps else max(wait_s, SETTLE_S)
 
-        examined = (partition for partition in partitions if partition.topic not in own_topics)
-        others = timeline.partitions.outages(examined, end_ns)
-        outages = [outage for outage in others if not outage.is_ordinary_failover]
-        failovers_ms = [outage.duration_ms for outage in others if outage.is_ordinary_failover]
+        outages = []
+        failovers_ms = []
+        for outage in timeline.partitions.outages(partitions, end_ns):
+            if max_outage_ms is not None and round(outage.duration_ms) > max_outage_ms:
+                outages.append(outage)
+            elif outage.partition.topic in own_topics:
+                continue
+            elif outage.is_ordinary_failover:
+                failovers_ms.append(outage.duration_ms)
+            else:
+                outages.append(outage)
         has_faults = bool(before.snapshot.faults or timeline.faults.intervals)
         counts = Counter(partition.topic for partition in partitions)
         reported = []

@@ -75,6 +75,9 @@ def forecast_kill(
         if int(setting_of(partition.topic, "flush.messages")) != 1
     ]
     lossy = {partition.tp for partition in at_risk + prediction.unclean}
+    if plan.pauses_followers:  # The leader acknowledges writes with acks=1 that no follower gets.
+        led = (partition for partition in snapshot.partitions if partition.leader in ids)
+        lossy |= {it.tp for it in led if len(it.isr) > 1 and is_users_topic(it.topic)}
     stopped = {partition.tp for partition, _ in prediction.outages}
     forecast = KillForecast(
         ids=[process_id_for_json(id, first_id) for id in ids],

@@ -85,12 +85,12 @@ class Run:
     def begin(self) -> None:
         self._watch = impact.ImpactWatch(self.connections)
 
-    def end(self, at=10_000) -> list[str]:
+    def end(self, at=10_000, max_outage_ms=None) -> list[str]:
         journal = Journal(self._logs, first_id=1)
         journal.append(self.journal.events)
         journal.close()
         self.now_ms = at
-        self.impact = self._watch.examine(own_topics=["load"])
+        self.impact = self._watch.examine(["load"], max_outage_ms)
         return [line.text for line in describe_impact(self.impact, has_own_topic=True)]
 
 
@@ -266,6 +266,20 @@ def test_an_outage_fails_only_beyond_the_limit(run, max_outage_ms, verdict) -> N
     lose_only_replica(run, "orders", 1_000, 2_000)
     run.end()
     assert msgspec.structs.replace(run.impact, max_outage_ms=max_outage_ms).verdict == verdict
+
+
+@pytest.mark.parametrize("topic", ["orders", "load"])
+@pytest.mark.parametrize(("max_outage_ms", "verdict"), [(3_000, "ok"), (2_999, "outage")])
+def test_the_limit_applies_to_an_ordinary_failover_and_to_the_own_topic(
+    run, topic, max_outage_ms, verdict
+) -> None:
+    run.create(topic, [1, 2, 3])
+    run.begin()
+    run.journal.killed(1_000, 1)
+    run.decide(4_000, topic, 2, [2, 3], "session expired")
+    [line, *_] = run.end(max_outage_ms=max_outage_ms)
+    assert run.impact.verdict == verdict
+    assert line.startswith(f"{topic}-0 had no leader for 3.0 s") == (verdict == "outage")
 
 
 def test_groups_and_transactions_come_before_the_topics(run) -> None:

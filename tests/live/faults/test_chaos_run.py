@@ -59,6 +59,34 @@ def test_a_program_runs_while_a_scenario_breaks_its_cluster(
     assert report["program_warnings"] == [] and "kcluster test-app" in report["scope"]
 
 
+WRITES_UNTIL_ELECTION = """
+import os, sys, confluent_kafka
+settings = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"], "acks": sys.argv[1]}
+producer = confluent_kafka.Producer(settings)
+leaders = set()
+while len(leaders - {-1}) < 2:
+    producer.produce("theirs", "x")
+    producer.poll(0.02)
+    partitions = producer.list_topics("theirs", 30).topics["theirs"].partitions
+    leaders |= {partition.leader for partition in partitions.values()}
+producer.flush(30)
+"""
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("acks", "exit_code"), [("1", 10), ("all", 0)])
+def test_records_that_a_program_loses_with_acks_one_do_not_pass(
+    tmp_path: Path, live_home: object, acks: str, exit_code: int
+) -> None:
+    scenario = tmp_path / "ahead.toml"
+    step = "kill-broker --leader-of theirs-0 --pause-followers"
+    scenario.write_text(f'[[steps]]\nat = "3s"\nevery = "3s"\nrun = "{step}"')
+    program = [sys.executable, "-c", WRITES_UNTIL_ELECTION, acks]
+    result = kcluster("chaos", "run", str(scenario), "--", *program)
+    assert result.returncode == exit_code, result.stdout + result.stderr
+    assert ("theirs-0 may have lost acknowledged records" in result.stdout) == (acks == "1")
+
+
 @pytest.mark.extended
 def test_a_program_cannot_escape_the_scenario_with_kcluster_run(live_home: object) -> None:
     inner = [*commands.program(), "run", "--", "true"]

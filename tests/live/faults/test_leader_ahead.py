@@ -105,3 +105,11 @@ def test_followers_are_paused_by_the_name_of_their_partition(
         ["pause-broker", "--followers-of"],
     ):
         assert kcluster(*words, "missing-0", "-c", "live").returncode == 4
+
+
+def test_a_dry_run_names_the_partitions_that_could_lose_records(
+    cluster: LiveCluster, topic: str
+) -> None:
+    words = ["kill-broker", "-c", "live", "--leader-of", f"{topic}-0", "--dry-run", "-o", "json"]
+    assert f"{topic}-0" not in json.loads(ok(*words))["possible_losses"]
+    assert f"{topic}-0" in json.loads(ok(*words, "--pause-followers"))["possible_losses"]

@@ -56,7 +56,7 @@ FAULTS: Final = "faults are triggered during the run"
 
 LOSSES: Final = "no other topic loses an acknowledged record"
 
-OUTAGES: Final = "no outage of another topic is longer than --max-outage"
+OUTAGES: Final = "no outage is longer than --max-outage"
 
 COMPLETE: Final = "everything could be checked"
 

@@ -36,7 +36,11 @@ from kcluster.supervisor_client.emulated_release import parse_kafka_release, req
 from kcluster.supervisor_client.find import recorded_cluster
 from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan
 from kcluster.tools.chaos.load.topic_choice import left_over_topics
-from kcluster.tools.chaos.load_checks.client_hazards import ProducerConnectionWatcher, find_hazards
+from kcluster.tools.chaos.load_checks.client_hazards import (
+    ProducerConnectionWatcher,
+    find_hazards,
+    find_losses_with_acks_one,
+)
 from kcluster.tools.chaos.reports import last_verdict
 from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport, with_impact
 from kcluster.tools.chaos.reports.wording import as_json, describe_exit, verdict_sentence
@@ -165,6 +169,9 @@ def run_scenario(
                 report, code, *_verify_program_topic_logs(cluster, on_progress)
             )
             report = replace(report, program_warnings=find_hazards(cluster, watch))
+        if watch is not None:
+            losses = find_losses_with_acks_one(watch, cluster.events())
+            impact = replace(impact, losses=[*impact.losses, *losses])
         load.publish_verdict(report)
         report = with_impact(report, impact)
         if steps.failed_checks and report.verdict in ("ok", "untested"):
