@@ -89,9 +89,9 @@ class ClientEnding:
 
     def has_unfinished_work(self, closing_task: asyncio.Task[Any] | None) -> bool:
         """Whether the program may not have processed all records of the last `poll`."""
-        if self.exception is not None:
-            return True
-        return self._work is not None and self._work.is_unfinished(closing_task)
+        if self._work is None:
+            return not self.is_normal
+        return self.exception is not None or self._work.is_unfinished(closing_task)
 
     def end_block(self, exception: BaseException | None) -> None:
         """Record how the client's `with` block has ended."""

@@ -188,7 +188,7 @@ class Producer(ProducerMethods):
             self._close()
 
     def _run_at_exit(self, generator: Waiting[None]) -> None:
-        self._needs_background = False  # Python 3.12 starts no thread during its shutdown.
+        self._needs_background = False  # Python starts no thread during its shutdown.
         self._run(generator)
 
     def _deliver(self, flush: Callable[[], object], timeout: float) -> None:

@@ -131,6 +131,8 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
     kept_config_warnings: list[str] = []
     """A warning for each config that keeps its value of the last start in place of another one.
     The constructor sets them."""
+    configs_typed_earlier: dict[str, str] = {}
+    """The other options -X that stay from earlier starts. The constructor sets them."""
 
     def __post_init__(self) -> None:
         with use_option_spelling(self.reader):
@@ -223,6 +225,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
         self.config = configs.options
         self.config_sources = configs.sources
         self.kept_config_warnings = configs.warnings
+        self.configs_typed_earlier = configs.typed_earlier
         if configs.differences and self.content and not self.content.conflict:
             what = f"cluster {self.name} differs from {self.content.projects[-1].path}"
             hint = f"kcluster up -c {self.name} --fresh, which deletes its data"

@@ -67,6 +67,8 @@ class StartConfigs(msgspec.Struct):
     """A sentence about the given configs that have no effect."""
     warnings: list[str] = []
     """A sentence about each value of the last start that stays in place of another one."""
+    typed_earlier: dict[str, str] = {}
+    """The options -X of earlier starts that stay, although this start does not name them."""
     differences: list[str] = []
     """A sentence about each change of the table [brokers] that could delete records."""
 
@@ -187,6 +189,8 @@ def _keep_typed_config(
             f"-X {_format(typed)} of an earlier start stays, although a file or a variable has"
             f" {_format(other)}; {_how_to_change(spec, _format(other))}"
         )
+    else:
+        configs.typed_earlier |= typed
     configs.keep(name, previous)
 
 

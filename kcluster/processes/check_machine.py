@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import importlib.metadata
+import importlib.util
 import os
 import platform as python_platform
 import re
@@ -74,6 +75,9 @@ def check_python(version: tuple[int, ...]) -> DoctorFinding:
         minimum = ".".join(map(str, PYTHON_MIN))
         hint = f"install {minimum} or newer"
         return DoctorFinding("python", WRONG, f"{text}: older than {minimum}", hint)
+    if importlib.util.find_spec("_zstd") is None:  # `compression.zstd` is optional (PEP 784).
+        hint = "install the headers of libzstd, and build Python again"
+        return DoctorFinding("python", WRONG, f"{text}: it lacks compression.zstd", hint)
     return DoctorFinding("python", OK, text)
 
 

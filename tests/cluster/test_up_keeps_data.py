@@ -98,7 +98,9 @@ def test_an_omitted_config_stays_if_its_default_could_delete_records():
     with Cluster.attach(NAME) as cluster:
         cluster.advance(days=30)
     assert values() == [b"old"]
-    assert restart(f"{UP} -X log.retention.minutes=5").returncode == 0
+    result = restart(f"{UP} -X log.retention.minutes=5")
+    assert result.returncode == 0
+    assert "keeps -X message.max.bytes=5000 of an earlier start" in result.stderr
     assert configs() == {"log.retention.minutes": "5", "message.max.bytes": "5000"}
     assert "dropped -X log.retention.minutes=5" in restart(other).stderr
 

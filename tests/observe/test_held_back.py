@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 
 import msgspec
-import pytest
 
 from kcluster.core.metadata import records
 from kcluster.observe.build_status import BrokerReport, build_snapshot
@@ -61,7 +60,7 @@ def snapshot(
 
 def test_a_transaction_is_named_once_for_all_of_its_partitions() -> None:
     now_ms = time.time_ns() // 1_000_000
-    oldest = OldestTransaction(5, BILLING, now_ms)
+    oldest = OldestTransaction(5, BILLING)
     cluster_snapshot = snapshot(
         {0: oldest, 2: oldest}, CoordinatedTransaction("billing", BILLING, now_ms - 12_000)
     )
@@ -74,15 +73,12 @@ def test_a_transaction_is_named_once_for_all_of_its_partitions() -> None:
     assert cluster_snapshot.is_healthy, "a transaction that is open is no problem of the cluster"
 
 
-@pytest.mark.parametrize("shift_ms", [-3_600_000, 0, 3_600_000])
-def test_a_transaction_without_a_coordinator_is_named_when_it_is_old(shift_ms: int) -> None:
+def test_a_transaction_without_a_coordinator_is_named_when_it_is_old() -> None:
     now_ms = time.time_ns() // 1_000_000
-    young = snapshot({1: OldestTransaction(5, OTHER, now_ms + shift_ms, seen_ms=now_ms)})
+    young = snapshot({1: OldestTransaction(5, OTHER, seen_ms=now_ms)})
     assert young.partitions[1].last_stable_offset == 5
     assert held_back_texts(young) == []
-    old = snapshot(
-        {1: OldestTransaction(5, OTHER, now_ms + shift_ms, seen_ms=now_ms - UNREPORTED_MS)}
-    )
+    old = snapshot({1: OldestTransaction(5, OTHER, seen_ms=now_ms - UNREPORTED_MS)})
     [text] = held_back_texts(old)
     assert "for at least 3 s, because of a transaction of producer 7" in text
     assert text.endswith(": kcluster transaction describe orders-1")

@@ -44,7 +44,7 @@ def test_a_replica_that_its_broker_is_about_to_create_has_not_failed(
 
 def pushed(broker: int, *ends: tuple[int, int], open_at: int | None = None) -> Replicas:
     """What a broker says of its replicas of the topic: (partition, log end offset) of each."""
-    transaction = None if open_at is None else OldestTransaction(open_at, 7, 0, seen_ms=0)
+    transaction = None if open_at is None else OldestTransaction(open_at, 7, seen_ms=0)
     replicas = [
         ReplicaState(
             topic="wide",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import shutil
 import socket
+import sys
 from collections import namedtuple
 from pathlib import Path
 
@@ -43,6 +44,11 @@ def test_each_check_runs_on_this_machine(home: Path) -> None:
 def test_an_old_python_is_wrong() -> None:
     assert check_machine.check_python((3, 13, 4)).verdict == WRONG
     assert check_machine.check_python((3, 14, 0)).verdict == OK
+
+
+def test_a_python_without_zstd_is_wrong(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(sys.modules, "_zstd", None)
+    assert check_machine.check_python((3, 14, 0)).verdict == WRONG
 
 
 @pytest.mark.parametrize(

@@ -394,6 +394,7 @@ class _UpCommand:
                     output.note(note)
                 self.notices += [*self._spec.kept_config_warnings, *line["notes"]]
                 self._print_dropped_configs()
+                self._print_kept_configs()
             case "stopped":
                 output.note(f"cluster {name} is down")
 
@@ -413,6 +414,11 @@ class _UpCommand:
                 output.warning(f"{dropped}, so the cluster is less secure")
             else:
                 output.note(dropped)
+
+    def _print_kept_configs(self) -> None:
+        if kept := self._spec.configs_typed_earlier:
+            options = " ".join(f"-X {name}={value}" for name, value in kept.items())
+            output.note(f"the cluster keeps {options} of an earlier start; --unset KEY removes one")
 
     def _serve_stdin_commands(self, *, is_fully_started: bool) -> None:
         """Run the commands on standard input, then kill the cluster.

@@ -28,7 +28,8 @@ def require_writable_address(bootstrap: str, what: str) -> None:
     if (name := read_only_name_at(bootstrap)) is not None:
         why = (
             f"it is the address of the read-only name {name}; to change that cluster, save it under"
-            " a second name with --save, and use that name"
+            " a second name with --save, and use that name; if another cluster has this address"
+            " now, forget the name"
         )
         raise InvalidInput(f"{what} is refused: {bootstrap} is read-only", why, "kcluster ls")
 

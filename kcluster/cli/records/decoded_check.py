@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from functools import partial
 
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.registry import values
@@ -51,8 +52,10 @@ class DecodedCheck:
 
 
 def _is_same_json(first: bytes, second: bytes) -> bool:
-    """A tool such as jq may have changed the spaces, the escapes and the order of the fields."""
+    """A tool such as jq may have changed the spaces, the escapes and the order of the fields. jq
+    1.6 and JavaScript also round each number to a double."""
+    read = partial(json.loads, parse_int=float)
     try:
-        return first == second or bool(json.loads(first) == json.loads(second))
+        return first == second or bool(read(first) == read(second))
     except ValueError, RecursionError:
         return False

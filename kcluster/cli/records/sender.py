@@ -23,7 +23,7 @@ from kcluster.client.producer_base import check_partition_and_timestamp
 from kcluster.client.runners.interrupts import defers_interrupts
 from kcluster.client_core.producer import DeliveredBatch, Delivery, FailedBatch, ProducerSettings
 from kcluster.client_core.producer_partitions import ProducerRecord
-from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError
 from kcluster.text_formats.jsonl import InputRecord
 from kcluster.text_formats.record_checks import KEY_IS_REQUIRED
 from kcluster.wire.records.batches import Header
@@ -61,6 +61,11 @@ report failed records."""
 KEY_IS_MISSING = "Compacted topic cannot accept message without key"
 """Kafka's `LogValidator.validateKey` has these words. Its error code, INVALID_RECORD, also has
 other causes."""
+
+MISSING_PARTITION_HINT = (
+    "a topic with as many partitions as the source, or lines without their partition, which are"
+    " placed by key: jq -c 'del(.partition)'"
+)
 
 
 class TransactionOutcome(enum.Enum):
@@ -250,6 +255,8 @@ class ProduceSession:
             )
         if isinstance(error, ApiError):
             raise self._transaction_error(error) from None
+        if isinstance(error, NotFound) and self._has_partition and failed and failed.partition:
+            error.hint = MISSING_PARTITION_HINT
         why = (
             f"{error.why}; {self._progress_before_error()}"
             if error.why

@@ -92,7 +92,8 @@ class TargetTopic:
             place = "by their keys" if partition is None else f"in partition {partition}"
             output.note(
                 f"topic {self._name} is new, so the partition numbers of the lines are ignored,"
-                f" and the records are placed {place}"
+                f" and the records are placed {place}; a further import would keep its numbers, so"
+                " for several files, create the topic first with the partitions of the source"
             )
         return [replace(record, partition=None) for record in records]
 

@@ -47,7 +47,6 @@ class TransactionReporter:
             return monitoring.OldestTransaction(
                 first_offset=first_offset,
                 producer_id=producer_id,
-                last_timestamp=producers.last_timestamp(producer_id),
                 seen_ms=self._seen_ms[replica, producer_id, first_offset],
             )
         return None

@@ -138,10 +138,6 @@ class ProducerStates:
         change the states."""
         return iter(self._producers.items())
 
-    def last_timestamp(self, producer_id: int) -> int:
-        """Return the timestamp of a known producer's last batch or marker, in ms since 1970."""
-        return self._producers[producer_id].last_timestamp
-
     def last_batches(self) -> dict[int, tuple[int, list[Batch]]]:
         """Return a copy of the state as {producer id: (epoch, last batches)}."""
         return {id: (entry.epoch, list(entry.batches)) for id, entry in self._producers.items()}

@@ -51,8 +51,6 @@ class OldestTransaction(msgspec.Struct, frozen=True):
 
     first_offset: int
     producer_id: int
-    last_timestamp: int
-    """Timestamp of the producer's last batch. Only the commands of earlier releases read it."""
     seen_ms: int | None = None
     """When the broker first saw the transaction open, by the wall clock."""
 

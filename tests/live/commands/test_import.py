@@ -178,3 +178,30 @@ def test_the_hints_for_a_file_of_plain_json_name_what_works(
     file.write_text('{"cents": 1}\n')
     assert "leave out -i jsonl" in produce(schema, "-i", "jsonl")
     assert "error" not in produce(schema)
+
+
+def test_a_long_that_a_json_tool_has_rounded_is_imported_exactly(
+    cluster: LiveCluster, source: served.Registry, tmp_path: Path
+) -> None:
+    first, second = cluster.topic(), cluster.topic()
+    source.add("ids-value", served.record("Row", id="long"))
+    file = tmp_path / "export.jsonl"
+    file.write_text('{"key": "k", "value": {"id": 1234567890123456789}}')
+    assert import_file(first, file, source, "--schema", "ids-value")[0] == 0
+    exported = export(first, source)
+    assert "1234567890123456789" in exported
+    file.write_text(exported.replace("1234567890123456789", "1234567890123456800"))
+    assert import_file(second, file, source)[0] == 0
+    assert committed_values(cluster, second) == committed_values(cluster, first)
+
+
+def test_a_line_for_a_missing_partition_gets_a_hint_that_works(
+    cluster: LiveCluster, source: served.Registry, tmp_path: Path
+) -> None:
+    topic = cluster.topic(num_partitions=1)
+    file = tmp_path / "export.jsonl"
+    file.write_text('{"key": "k", "value": "v", "partition": 2}')
+    code, error = import_file(topic, file, source)
+    assert (code, "del(.partition)" in error) == (4, True)
+    file.write_text('{"key": "k", "value": "v"}')
+    assert import_file(topic, file, source)[0] == 0

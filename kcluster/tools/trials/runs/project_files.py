@@ -53,7 +53,8 @@ _BUILDS: Final = re.compile(
 _SYSTEM: Final = ("/dev", "/etc", "/proc", "/run", "/sys", "/tmp", "/usr", "/var")
 """In a container, the working directory may be the root of the file system."""
 _SOURCE: Final = re.compile(
-    r".*\.(py[ci]?|[cm]?[jt]sx?|java|kts?|scala|go|rs|rb|php|cs|exs?|[ch](pp)?|sh|md|sw[op])"
+    r".*\.(py[ci]?|[cm]?[jt]sx?|java|kts?|scala|go|rs|rb|php|cs|exs?|[ch](pp)?|sh|md|sw[op]"
+    r"|html?|s?css|less|vue|svelte|proto)"
 )
 """These files are no data, and the user may edit them during a test."""
 _DATABASES: Final = (".db", ".sqlite", ".sqlite3", ".duckdb")
