@@ -112,8 +112,6 @@ nav:
   - Internals:
       - internals/architecture.md
       - internals/invariants.md
-      - internals/portions.md
-      - internals/timeline.md
       - internals/simulator.md
       - internals/benchmarks.md
       - internals/contributing.md

@@ -2,7 +2,20 @@
 
 A *portion* is the work of one kind that one turn does. The owner of a `Portions` keeps the waiting
 work in the order that it needs. It does as much as `room` allows, reports that to `count`, and
-calls `resume_after` if work is left. docs/internals/portions.md lists the owners.
+calls `resume_after` if work is left. `DecisionQueue` is an example to follow.
+
+Choose a size that takes at most about 50 ms. No portion is ever cancelled, so waiting work has to
+check whether it is still needed when it runs.
+
+Some jobs have a timer of their own instead:
+
+- Retention, expiry, aborts of overdue transactions and manifests have no queue. Each turn of their
+  periodic task searches the state for what is due.
+- A shard loads its next part in the next turn. Its position in the log is its only state, and the
+  first part must wait for the writes of the current turn.
+- Transaction markers continue with the leader's response, or after 500 ms, because only that leader
+  knows when a portion is over.
+- After a very large request, the pause depends on the measured time of that request.
 """
 
 from __future__ import annotations

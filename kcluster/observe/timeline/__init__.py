@@ -1,4 +1,17 @@
-"""Folds the events of a cluster into intervals with causes. See docs/internals/timeline.md.
+"""Folds the events of a cluster into intervals with causes.
+
+No other code derives from the journal what broke, when and why, so `kcluster why`, the TUI,
+`kill-broker` and the verdicts of loads cannot disagree. The present state comes from a snapshot,
+never from the timeline. `find_obstacle` decides for both whether a partition takes writes.
+
+- Events arrive out of order, except those of one process. So queries go by time, and an event from
+  before an interval does not end it.
+- After a boot, the timeline shifts the times of events so that they keep rising.
+- An interval that was open at a gap explains nothing after it, and an outage with a gap reports no
+  effects. A rotation drops only the events about partitions, so processes and faults stay known.
+- A timeline belongs to one journal. The TUI builds a new one for each supervisor, so an emptied
+  cluster has no past.
+- Code reads the fields of events, not their sentences. The only exception is `old_events.py`.
 
 timeline    applies each event once, and finds gaps, boots and stops of the cluster
 intervals   the time from one event to another

@@ -1,7 +1,11 @@
 """Sorts events by the outage that has caused them, and decides when an outage is over.
 
 A kill, a stop, a pause or a fault begins an outage, and so does a process that ends or falls silent
-by itself. A process has only one outage at a time, apart from faults.
+by itself. A process has only one outage at a time, apart from faults. An outage ends when its
+processes run and are in sync, are hit again, or the cluster stops.
+
+If a broker loses a leadership or its place in an ISR against the user's will, the cause is the
+outage of its process, or else the newest fault that affects it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""The intervals in which each process served nobody, and the commands that caused them."""
+"""The intervals in which each process served nobody, and the commands that caused them.
+
+A process is down from SIGKILL or its exit until it is unfenced, ready or removed. It is paused from
+SIGSTOP until SIGCONT, or until it is down. A broker is unconfirmed (INV-19) from
+`BrokerUnconfirmed`, or from the end of the pause that led to it, until `BrokerConfirmed`.
+"""
 
 from __future__ import annotations
 

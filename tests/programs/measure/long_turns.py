@@ -12,6 +12,9 @@ A full garbage collection, which can fall into any turn, is not included.
 
 The program prints the longest turn of each case, and then that of each event. It exits with 1 if a
 case has failed, or if an API or a timer has neither been measured nor is listed in `NOT_MEASURED`.
+
+Most turns stay below half a second. docs/reference/kafka-apis.md lists the exceptions, and
+`group_turns.py` measures large groups.
 """
 
 from __future__ import annotations

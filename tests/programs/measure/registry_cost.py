@@ -1,6 +1,10 @@
 """Measures what a schema registry adds to the start time and the memory (PSS) of a cluster.
 
 The starts with and without a registry take turns. With --before, so do those of another checkout.
+
+On the machine of docs/internals/benchmarks.md, a registry adds 0.1 s to the start, and 16 MiB to
+the 69 MiB of all processes of a cluster. With one schema of each format, it adds 31 MiB. These are
+medians.
 """
 
 from __future__ import annotations
