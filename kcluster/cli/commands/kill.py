@@ -200,7 +200,7 @@ def kill_broker(
     has_impact = check or plan.until == "recovered" or value_source(context, "times") != "DEFAULT"
     if max_outage_ms is not None and not has_impact:
         what = "--max-outage needs --check, --times or --wait recovered"
-        hint = "kcluster kill-broker 2 --wait recovered --max-outage 5s"
+        hint = "the same command with --wait recovered"
         raise InvalidInput(what, "only they examine the topics", hint)
     needs_outcome = has_impact and not check and (power_loss or max_outage_ms is not None)
     if needs_outcome and plan.until == "none" and plan.restart_after_ms is not None:

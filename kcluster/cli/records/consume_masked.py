@@ -54,8 +54,8 @@ def open_masker(
     ) -> None:
         if refusals := [warning for warning in warnings if warning.is_mistake or is_strict]:
             why = "\n".join(f"{warning.topic}: {warning.text}" for warning in refusals)
-            hints = (warning.hint for warning in refusals if warning.hint)
-            raise _mask_error(what, why, next(hints, NO_STRICT))
+            hints = dict.fromkeys(warning.hint for warning in refusals if warning.hint)
+            raise _mask_error(what, why, "\n".join(hints) or NO_STRICT)
         warn_once((warning.topic, warning.text) for warning in warnings)
 
     def mask_record(consumed: ConsumerRecord) -> ConsumerRecord:

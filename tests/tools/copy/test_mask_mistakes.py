@@ -132,8 +132,8 @@ def test_fields_with_the_name_or_the_common_value_of_a_masked_one_are_doubts(rea
     word = "Hamburg"
     value = {"by": {"email": word}, "to": {"email": "b"}, "login": word, "shop": {"email": word}}
     name, same_value = mask_warnings(masks, value)
-    assert name.text.startswith("value.to.email has no rule, and the name of")
-    assert same_value.text.startswith("value.login has no rule, and the value of")
+    assert name.text.startswith("value.to.email has no rule, and has the name of")
+    assert same_value.text.startswith("value.login has no rule, and has the value of")
     assert not name.is_mistake
     assert not same_value.is_mistake
 
@@ -166,6 +166,18 @@ def test_a_repeated_date_or_amount_is_a_doubt(read: Read, value: str, is_doubt: 
     masks.dry_run_on_record("t", Record(content, key=value.encode()))
     places = {warning.text.split()[0] for warning in masks.check_rules(["t"])}
     assert places == ({"key", "value.profile.copy"} if is_doubt else set())
+
+
+def test_a_field_that_repeats_a_value_under_the_same_name_gets_one_hint(read: Read) -> None:
+    masks = read('[t]\nvalue.by.email = "email"')
+    [warning] = mask_warnings(masks, {"by": {"email": ANN}, "to": {"email": ANN}})
+    assert warning.is_mistake
+
+
+def test_an_object_on_the_path_of_an_optional_field_is_no_misspelling(read: Read) -> None:
+    masks = read('[t]\nvalue.customer.address.customer_id = "digits"')
+    addresses = [{"customer_id": 1}, {"city": "Ulm"}]
+    assert mask_warnings(masks, *({"customer": {"address": it}} for it in addresses)) == []
 
 
 def test_a_field_named_key_is_not_taken_for_the_masked_key(read: Read) -> None:

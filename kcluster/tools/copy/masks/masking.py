@@ -47,8 +47,8 @@ PATHS_MAX: Final = 5_000
 PATH_LENGTH_MAX: Final = 500
 """A set of paths stops growing at `PATHS_MAX`, and skips paths of more than `PATH_LENGTH_MAX`
 characters, because a map can have any keys."""
-NAMED_MAX: Final = 12
-"""The warnings of one kind name at most so many fields of a topic."""
+NAMED_MAX: Final = 100
+"""The plan names at most so many exposed places of a topic."""
 
 NO_STRICT: Final = "--no-strict, which makes this a warning"
 """The hint for a refused `MaskWarning` that has none of its own."""
@@ -108,9 +108,8 @@ class _TopicMaskState:
     """The schemas of keys and of values that were compared with their neighbouring versions."""
     warnings: dict[MaskWarning, None] = field(default_factory=dict)
     """The warnings about the topic's schemas, and about records that cannot be masked."""
-    look_alikes: dict[FieldPath, MaskWarning] = field(default_factory=dict)
-    """The first `NAMED_MAX` fields without a rule that have the name of a masked field, or its
-    value if that value may be equal by chance."""
+    exposed: dict[FieldPath, MaskWarning] = field(default_factory=dict)
+    """The sampled places without a rule that repeat a masked value, or look like a masked field."""
     lists_fields: bool = False
     """Whether a record has needed the full search for repeats. Later records probably need it too,
     so their fields are listed at once."""
@@ -120,8 +119,8 @@ class _TopicMaskState:
         return not all(rule.keeps_value for rule in self.uses)
 
     @property
-    def has_mistake(self) -> bool:
-        return any(warning.is_mistake for warning in self.warnings)
+    def has_repeat(self) -> bool:
+        return any(warning.is_mistake for warning in self.exposed.values())
 
 
 class TopicMasker:
@@ -192,8 +191,9 @@ class TopicMasker:
         _track_unmasked_fields(topic, masker)
         self._track_rule_matches(topic, masker)
         for repeat in repeats:
-            if len(topic.warnings) < NAMED_MAX or not topic.has_mistake:
-                topic.warnings[MaskWarning(name, repeat.text, repeat.hint, is_mistake=True)] = None
+            if len(topic.exposed) < NAMED_MAX or not topic.has_repeat:
+                warning = MaskWarning(name, repeat.text, repeat.hint, is_mistake=True)
+                topic.exposed[repeat.path] = warning
         _warn_about_look_alikes(topic, masker)
         _warn_about_kept_letters(topic, masker)
 
@@ -242,7 +242,7 @@ class TopicMasker:
     def _check_topic_rules(self, topic: _TopicMaskState) -> Iterator[MaskWarning]:
         name = topic.name
         yield from topic.warnings
-        yield from topic.look_alikes.values()
+        yield from topic.exposed.values()
         if not topic.uses:
             hint = f'rules under ["{name}"], or value = "keep" there if it has no personal data'
             yield MaskWarning(name, "it has no rule, so it is copied unmasked", hint)
@@ -388,9 +388,9 @@ def _warn_about_look_alikes(topic: _TopicMaskState, masker: RecordMasker) -> Non
     """Schemas are not searched, because a Protobuf file does not say which of its message types the
     records have, and a nested type has the same fields at the top level."""
     for path, what, rule in _find_look_alikes(masker):
-        if path not in topic.look_alikes and len(topic.look_alikes) < NAMED_MAX:
-            text = f"{path_text(path)} has no rule, and the {what} of a field that {rule} masks"
-            topic.look_alikes[path] = MaskWarning(topic.name, text, _suggest_rule(path, rule))
+        if path not in topic.exposed and len(topic.exposed) < NAMED_MAX:
+            text = f"{path_text(path)} has no rule, and has the {what} of a field that {rule} masks"
+            topic.exposed[path] = MaskWarning(topic.name, text, _suggest_rule(path, rule))
 
 
 def _find_look_alikes(masker: FieldMasker) -> Iterator[tuple[FieldPath, str, MaskRule]]:

@@ -33,6 +33,7 @@ _WORD: Final = re.compile(r"[^\W\d]+")
 class Repeat(NamedTuple):
     """A place that has a value in clear which a rule masks in the same record."""
 
+    path: FieldPath
     text: str
     hint: str
 
@@ -153,7 +154,7 @@ def _kind_to_suggest(rule: MaskRule, text: str, *, is_equal: bool) -> str:
 
 def _field_repeat(path: FieldPath, rule: MaskRule, mask: str, keep_key: str) -> Repeat:
     text = f"{path_text(path)} has no rule, and repeats a value that {rule} masks"
-    return Repeat(text, f'{mask}, or {keep_key} = "keep" if it may stay readable')
+    return Repeat(path, text, f'{mask}, or {keep_key} = "keep" if it may stay readable')
 
 
 def _map_key_repeat(path: FieldPath, rule: MaskRule, kept_part: FieldPath | None) -> Repeat:
@@ -162,7 +163,7 @@ def _map_key_repeat(path: FieldPath, rule: MaskRule, kept_part: FieldPath | None
     keep_key = toml_key(kept_part) if kept_part else key
     keep = f'{keep_key} = "keep" if the whole map may stay readable'
     hint = f'{key} = "null", or {keep}' if path[1:] else keep
-    return Repeat(f"{text}, and rules do not change map keys", hint)
+    return Repeat(path, f"{text}, and rules do not change map keys", hint)
 
 
 def _is_within(path: FieldPath, outer_paths: list[FieldPath]) -> bool:
