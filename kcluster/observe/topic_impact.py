@@ -157,7 +157,7 @@ def explain_conditions(
 
     down_brokers = max(condition.down_brokers for condition in conditions)
     if down_brokers >= len(snapshot.brokers):
-        return "no broker was running", ""
+        return "all brokers were down or paused", ""
 
     replicas = len(partition.replicas)
     if replicas == 1:

@@ -315,7 +315,10 @@ class TargetTopics:
             count = pluralize(old, "record")
             loss = f"up to {count} will be deleted right after the copy, as older than {retention}"
             source_values = {config.name: config.value or "" for config in source or ()}
-            is_as_in_source = old < selected and topic_configs.retention_ms(source_values) == age_ms
+            has_same_retention = topic_configs.retention_ms(source_values) == age_ms
+            # A filter such as --key may select only the expired records.
+            keeps_some = old < selected and not self._request.has_record_filter
+            is_as_in_source = has_same_retention and keeps_some
             if is_as_in_source or "retention.ms" in self._request.config:
                 plan.notes.append(f"{loss}; {keep}")
             elif not plan.refusal:

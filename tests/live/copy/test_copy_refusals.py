@@ -196,6 +196,8 @@ def test_a_topic_that_begins_with_expired_records_is_copied_with_its_own_retenti
     write(source, "in-use", [b"new"])
     source.topic("for-ever", num_partitions=1, config={"retention.ms": -1})
     write(source, "for-ever", [b"old"], timestamp_ms=1_000_000)
+    with pytest.raises(UsageError, match="nothing was copied"):
+        target.copy("in-use", source=source, sample=0.5)
     target.copy(["in-use", "for-ever"], source=source)
     assert target.topic("in-use").records()[-1].value == b"new"
     with target.admin() as admin:

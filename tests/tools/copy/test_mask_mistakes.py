@@ -154,16 +154,18 @@ def test_the_hint_for_a_field_with_the_name_of_a_masked_one_ends_the_doubt(
     ("value", "is_doubt"),
     [
         ("1984-03-27", True),
+        ("1999-11-11", True),
         ("85123.75", True),
+        (85123.75, True),
         ("9.99", False),
         ("1000.00", False),
         ("unknown", False),
     ],
 )
-def test_a_repeated_date_or_amount_is_a_doubt(read: Read, value: str, is_doubt: bool) -> None:
+def test_a_repeated_date_or_amount_is_a_doubt(read: Read, value: object, is_doubt: bool) -> None:
     masks = read('[t]\nvalue.secret = "text"')
     content = json.dumps({"secret": value, "profile": {"copy": value}}).encode()
-    masks.dry_run_on_record("t", Record(content, key=value.encode()))
+    masks.dry_run_on_record("t", Record(content, key=str(value).encode()))
     places = {warning.text.split()[0] for warning in masks.check_rules(["t"])}
     assert places == ({"key", "value.profile.copy"} if is_doubt else set())
 
@@ -178,6 +180,22 @@ def test_an_object_on_the_path_of_an_optional_field_is_no_misspelling(read: Read
     masks = read('[t]\nvalue.customer.address.customer_id = "digits"')
     addresses = [{"customer_id": 1}, {"city": "Ulm"}]
     assert mask_warnings(masks, *({"customer": {"address": it}} for it in addresses)) == []
+
+
+def test_a_look_alike_is_found_in_a_record_without_the_masked_field(read: Read) -> None:
+    rules = '[t]\nvalue = "keep"\n"value.by.email" = "email"\n'
+    sample = [{"by": {"email": ANN}}, {"by": None, "to": {"email": "bob@shop.test"}}]
+    hints = {warning.hint.partition(", or ")[0] for warning in mask_warnings(read(rules), *sample)}
+    assert hints == {'"value.to.email" = "email"'}
+    assert mask_warnings(read(rules + hints.pop()), *sample) == []
+
+
+def test_the_fields_of_an_envelope_are_no_look_alikes(read: Read) -> None:
+    masks = read('[t]\nvalue.after.name = "name"')
+    event = {"op": "c", "source": {"name": "shop"}, "after": {"name": "Ann"}}
+    assert mask_warnings(masks, event) == []
+    [warning] = mask_warnings(masks, event | {"after": {"name": "Ann", "boss": {"name": "Bob"}}})
+    assert warning.text.startswith("value.after.boss.name has no rule")
 
 
 def test_a_field_named_key_is_not_taken_for_the_masked_key(read: Read) -> None:

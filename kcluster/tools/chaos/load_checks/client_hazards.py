@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import contextlib
 import threading
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, Literal, Self, TypeAlias
 
 import msgspec
@@ -21,18 +21,16 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.client_core.batch_reader import BatchReader, FetchPosition
 from kcluster.client_core.operations import EARLIEST
 from kcluster.client_core.results import SHARE
-from kcluster.core.traces import PartitionsAdded, TopicDeleted, Truncated
+from kcluster.core.traces import PartitionsAdded, TopicDeleted
 from kcluster.errors import KclusterError
 from kcluster.observe.clients import client_text
-from kcluster.observe.event_traces import PowerLost, is_kind, trace_of
+from kcluster.observe.event_traces import PowerLost, is_kind
 from kcluster.observe.leaderships import is_unsafe_election
-from kcluster.observe.topic_impact import ReportedLoss
 from kcluster.wire.records.batches import read_records
 
 if TYPE_CHECKING:
     from kcluster.client.admin import Admin
     from kcluster.cluster import Cluster
-    from kcluster.wire.bus.events import ClusterEvent
     from kcluster.wire.bus.monitoring import ClientConnection
 
 POLL_S: Final = 0.25
@@ -92,6 +90,10 @@ class ProducerConnectionWatcher:
         self._is_over.set()
         self._thread.join()
 
+    def topics_with_acks_one(self) -> set[str]:
+        writers = (connection for connection in self.connections.values() if connection.acks == 1)
+        return {topic for connection in writers for topic in connection.writes_to}
+
     def _poll(self) -> None:
         while not self._is_over.wait(POLL_S):
             with contextlib.suppress(KclusterError):
@@ -114,28 +116,6 @@ def find_hazards(cluster: Cluster, watch: ProducerConnectionWatcher | None = Non
     except KclusterError as error:
         hazards.append(Hazard("unchecked", "", f"not all of the program was checked: {error}"))
     return hazards
-
-
-def find_losses_with_acks_one(
-    watch: ProducerConnectionWatcher, events: Iterable[ClusterEvent]
-) -> list[ReportedLoss]:
-    """Return the partitions that were written with acks=1, and in which a replica has removed
-    records. The loss is not certain, because only the producer knows what was acknowledged."""
-    writers = (connection for connection in watch.connections.values() if connection.acks == 1)
-    topics = {topic for connection in writers for topic in connection.writes_to}
-    truncated = {
-        TopicPartition(trace.topic, trace.partition)
-        for event in events
-        if event.topic in topics and event.monotonic_ns // 1_000_000 >= watch.since_ms
-        if isinstance(trace := trace_of(event), Truncated)
-    }
-    reason = "a producer uses acks=1, and a replica has removed records that the new leader lacks"
-    return [
-        ReportedLoss(
-            topic=topic, partition=index, is_certain=False, reason=reason, prevention="acks=all"
-        )
-        for topic, index in sorted(truncated)
-    ]
 
 
 def _iter_hazards(cluster: Cluster, watch: ProducerConnectionWatcher | None) -> Iterator[Hazard]:

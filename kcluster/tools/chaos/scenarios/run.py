@@ -39,8 +39,8 @@ from kcluster.tools.chaos.load.topic_choice import left_over_topics
 from kcluster.tools.chaos.load_checks.client_hazards import (
     ProducerConnectionWatcher,
     find_hazards,
-    find_losses_with_acks_one,
 )
+from kcluster.tools.chaos.load_checks.uncommitted_losses import find_uncommitted_losses
 from kcluster.tools.chaos.reports import last_verdict
 from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport, with_impact
 from kcluster.tools.chaos.reports.wording import as_json, describe_exit, verdict_sentence
@@ -170,7 +170,8 @@ def run_scenario(
             )
             report = replace(report, program_warnings=find_hazards(cluster, watch))
         if watch is not None:
-            losses = find_losses_with_acks_one(watch, cluster.events())
+            topics = watch.topics_with_acks_one() - {loss.topic for loss in impact.losses}
+            losses = find_uncommitted_losses(cluster.events(), topics, watch.since_ms)
             impact = replace(impact, losses=[*impact.losses, *losses])
         load.publish_verdict(report)
         report = with_impact(report, impact)

@@ -52,12 +52,12 @@ class FieldMasker:
         self.clear: list[FieldPath] = []
         """The fields that have no rule, and are in no object with a rule."""
         self.clear_texts: list[tuple[FieldPath, str]] = []
-        """The strings and integers of the fields in `clear`."""
+        """The strings and numbers of the fields in `clear`."""
         self.clear_names: list[tuple[FieldPath, Iterable[str]]] = []
         """The names in the objects that have no `keep` rule, each with the path of its object. A
         map has data in its names, and no rule changes them."""
         self.replaced: dict[str, MaskRule] = {}
-        """The strings and integers that rules have replaced."""
+        """The strings and numbers that rules have replaced."""
         self.schema_ids: dict[str, int | str] = {}
         """The ids of the schemas with which the key and the value were decoded."""
 
@@ -75,11 +75,11 @@ class FieldMasker:
 
     def note_unmasked(self, path: FieldPath, value: object) -> None:
         self.clear.append(path)
-        if isinstance(value, (str, int)):
+        if isinstance(value, (str, int, float, Decimal)):
             self.clear_texts.append((path, str(value)))
 
     def note_replaced(self, value: object, rule: MaskRule) -> None:
-        if isinstance(value, (str, int)):
+        if isinstance(value, (str, int, float, Decimal)):
             self.replaced[str(value)] = rule
         elif isinstance(value, dict | list):
             for item in value.values() if isinstance(value, dict) else value:

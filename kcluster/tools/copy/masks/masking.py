@@ -21,7 +21,7 @@ from kcluster.errors import UsageError
 from kcluster.registry.client import RegistryClient, RegistryRefused
 from kcluster.registry.formats.schema import InvalidSchema
 from kcluster.registry.values import ValueDecoder
-from kcluster.tools.copy.masks.field_search import Searches
+from kcluster.tools.copy.masks.field_search import ENVELOPES, Searches
 from kcluster.tools.copy.masks.fields import FieldMasker
 from kcluster.tools.copy.masks.pseudonyms import Pseudonymizer, read_secret
 from kcluster.tools.copy.masks.records import RecordMasker, initial_searches
@@ -110,6 +110,9 @@ class _TopicMaskState:
     """The warnings about the topic's schemas, and about records that cannot be masked."""
     exposed: dict[FieldPath, MaskWarning] = field(default_factory=dict)
     """The sampled places without a rule that repeat a masked value, or look like a masked field."""
+    masked_names: dict[str, tuple[MaskRule, int]] = field(default_factory=dict)
+    """For the name of each field that was masked in a sampled record: its rule, and the number of
+    envelopes around it."""
     lists_fields: bool = False
     """Whether a record has needed the full search for repeats. Later records probably need it too,
     so their fields are listed at once."""
@@ -387,21 +390,34 @@ def _track_unmasked_fields(topic: _TopicMaskState, masker: FieldMasker) -> None:
 def _warn_about_look_alikes(topic: _TopicMaskState, masker: RecordMasker) -> None:
     """Schemas are not searched, because a Protobuf file does not say which of its message types the
     records have, and a nested type has the same fields at the top level."""
-    for path, what, rule in _find_look_alikes(masker):
+    for path, rule in masker.masked.items():
+        if rule.path[1:]:
+            topic.masked_names[rule.path[-1]] = rule, _count_envelopes(path)
+    whole_parts = {rule.path for rule in topic.uses}
+    for path, what, rule in _find_look_alikes(topic, masker):
         if path not in topic.exposed and len(topic.exposed) < NAMED_MAX:
             text = f"{path_text(path)} has no rule, and has the {what} of a field that {rule} masks"
-            topic.exposed[path] = MaskWarning(topic.name, text, _suggest_rule(path, rule))
+            hint = _suggest_rule(path, rule, is_quoted=path[:1] in whole_parts)
+            topic.exposed[path] = MaskWarning(topic.name, text, hint)
 
 
-def _find_look_alikes(masker: FieldMasker) -> Iterator[tuple[FieldPath, str, MaskRule]]:
+def _find_look_alikes(
+    topic: _TopicMaskState, masker: FieldMasker
+) -> Iterator[tuple[FieldPath, str, MaskRule]]:
     """Yield each field without a rule that has the "name" or the "value" of a masked field."""
-    by_name = {rule.path[-1]: rule for rule in masker.masked.values() if rule.path[1:]}
     for path in masker.clear:
-        if path[1:] and (rule := by_name.get(normalize_name(path[-1]))):
-            yield path, "name", rule
+        if path[1:] and (masked := topic.masked_names.get(normalize_name(path[-1]))):
+            rule, envelopes = masked
+            # An envelope has fields of its own, such as Debezium's `source.name`.
+            if _count_envelopes(path) >= envelopes:
+                yield path, "name", rule
     for path, text in masker.clear_texts:
-        if (rule := masker.replaced.get(text)) and is_doubtful(text, path):
-            yield path, "value", rule
+        if (replacing := masker.replaced.get(text)) and is_doubtful(text, path):
+            yield path, "value", replacing
+
+
+def _count_envelopes(path: FieldPath) -> int:
+    return len(list(itertools.takewhile(ENVELOPES.__contains__, path[1:-1])))
 
 
 def _warn_about_kept_letters(topic: _TopicMaskState, masker: FieldMasker) -> None:
@@ -419,5 +435,6 @@ def _typo_message(rule: MaskRule, near: FieldPath) -> str:
     return f"{rule} matches no field, and the similar field {path_text(near)} has no rule"
 
 
-def _suggest_rule(path: FieldPath, rule: MaskRule) -> str:
-    return f'{toml_key(path)} = "{printable(rule.kind)}", or "keep" if it has no personal data'
+def _suggest_rule(path: FieldPath, rule: MaskRule, *, is_quoted: bool = False) -> str:
+    key = toml_key(path, is_quoted=is_quoted)
+    return f'{key} = "{printable(rule.kind)}", or "keep" if it has no personal data'

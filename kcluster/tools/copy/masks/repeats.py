@@ -22,9 +22,10 @@ VARIETY_MIN: Final = 3
 DISTINCTIVE_LENGTH_MIN: Final = 8
 DISTINCTIVE_VARIETY_MIN: Final = 5
 
-_DATE_OR_AMOUNT: Final = re.compile(r"-?\d+\.\d+|\d{4}-\d\d-\d\d([T ].*)?", re.IGNORECASE)
+_AMOUNT: Final = re.compile(r"-?\d+\.\d+")
+_DATE: Final = re.compile(r"\d{4}-\d\d-\d\d([T ].*)?", re.IGNORECASE)
 _COMMON: Final = re.compile(
-    f"{_DATE_OR_AMOUNT.pattern}|unknown|undefined|default|anonymous", re.IGNORECASE
+    f"{_AMOUNT.pattern}|{_DATE.pattern}|unknown|undefined|default|anonymous", re.IGNORECASE
 )
 """An amount with a fraction, a date or a placeholder."""
 _WORD: Final = re.compile(r"[^\W\d]+")
@@ -52,7 +53,9 @@ def is_distinctive(text: str) -> bool:
 def is_doubtful(text: str, path: FieldPath) -> bool:
     """Whether this place may have a masked value on purpose or by chance. `find_repeats` does not
     report such a place."""
-    if _DATE_OR_AMOUNT.fullmatch(text):
+    if _DATE.fullmatch(text):
+        return True
+    if _AMOUNT.fullmatch(text):
         return len(text) >= LENGTH_MIN and len(set(text)) > VARIETY_MIN
     return path[0] == "value" and is_uncommon(text) and not is_distinctive(text)
 

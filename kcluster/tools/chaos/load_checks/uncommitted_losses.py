@@ -1,0 +1,65 @@
+"""Finds the partitions in which records were lost that not all in-sync replicas had. No I/O.
+
+With acks=1, the leader has acknowledged such records. The loss is not certain, because only the
+producer knows which responses it has received.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable, Iterator, Sequence
+from typing import Final
+
+from kcluster.basics.partitions import TopicPartition
+from kcluster.core.traces import BecameFollower, BecameLeader, Truncated
+from kcluster.observe.event_traces import LogAtPowerLoss, trace_of
+from kcluster.observe.topic_impact import ReportedLoss
+from kcluster.wire.bus.events import ClusterEvent
+
+REASON: Final = "a producer uses acks=1, and a new leader lacked records of the previous one"
+
+
+def find_uncommitted_losses(
+    events: Iterable[ClusterEvent], topics: Container[str], since_ms: int
+) -> list[ReportedLoss]:
+    """Return the possible losses in these topics since the monotonic time `since_ms`."""
+    by_partition: dict[TopicPartition, list[ClusterEvent]] = {}
+    for event in events:
+        if event.topic in topics:
+            by_partition.setdefault(TopicPartition(event.topic, event.partition), []).append(event)
+    return [
+        ReportedLoss(
+            topic=tp.topic,
+            partition=tp.partition,
+            is_certain=False,
+            reason=REASON,
+            prevention="acks=all",
+        )
+        for tp, history in sorted(by_partition.items())
+        if any(event.monotonic_ns // 1_000_000 >= since_ms for event in _signs_of_loss(history))
+    ]
+
+
+def _signs_of_loss(history: Sequence[ClusterEvent]) -> Iterator[ClusterEvent]:
+    """Yield the events of one partition that show a loss.
+
+    A former leader truncates the records that only it had. After a power loss it may have nothing
+    left to truncate, so the end of its log is compared with that of the next leader."""
+    traces = [(event, trace_of(event)) for event in history]
+    epoch_starts = {
+        trace.leader_epoch: trace.log_end_offset
+        for _, trace in traces
+        if isinstance(trace, BecameLeader)
+    }
+    led_epochs: dict[int, int] = {}
+    for event, trace in traces:
+        match trace:
+            case Truncated():
+                yield event
+            case BecameLeader():
+                led_epochs[event.process] = trace.leader_epoch
+            case BecameFollower():
+                led_epochs.pop(event.process, None)
+            case LogAtPowerLoss(is_damaged=True) if event.broker in led_epochs:
+                later = [epoch for epoch in epoch_starts if epoch > led_epochs[event.broker]]
+                if not later or epoch_starts[min(later)] < trace.log_end_offset:
+                    yield event
