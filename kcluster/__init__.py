@@ -75,7 +75,7 @@ if TYPE_CHECKING:
     from kcluster.wire.bus.monitoring import ClientConnection as ClientConnection
     from kcluster.wire.security import Security as Security
 
-__version__ = "0.7.0"
+__version__ = "0.8.0"
 
 _NAMES = {
     "client": (
