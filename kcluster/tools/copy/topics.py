@@ -316,8 +316,8 @@ class TargetTopics:
             loss = f"up to {count} will be deleted right after the copy, as older than {retention}"
             source_values = {config.name: config.value or "" for config in source or ()}
             has_same_retention = topic_configs.retention_ms(source_values) == age_ms
-            # A filter such as --key may select only the expired records.
-            keeps_some = old < selected and not self._request.has_record_filter
+            # The counts do not know --key and --sample, which may select only expired records.
+            keeps_some = old < selected and not selection.keys and selection.sample is None
             is_as_in_source = has_same_retention and keeps_some
             if is_as_in_source or "retention.ms" in self._request.config:
                 plan.notes.append(f"{loss}; {keep}")

@@ -198,7 +198,7 @@ def test_a_topic_that_begins_with_expired_records_is_copied_with_its_own_retenti
     write(source, "for-ever", [b"old"], timestamp_ms=1_000_000)
     with pytest.raises(UsageError, match="nothing was copied"):
         target.copy("in-use", source=source, sample=0.5)
-    target.copy(["in-use", "for-ever"], source=source)
+    target.copy(["in-use", "for-ever"], source=source, last=10)
     assert target.topic("in-use").records()[-1].value == b"new"
     with target.admin() as admin:
         configs = {config.name: config.value for config in admin.configs("for-ever")}

@@ -198,6 +198,23 @@ def test_the_fields_of_an_envelope_are_no_look_alikes(read: Read) -> None:
     assert warning.text.startswith("value.after.boss.name has no rule")
 
 
+@pytest.mark.parametrize("outer", ["actor", "source", "schema"])
+def test_an_object_named_like_an_envelope_hides_no_look_alike(read: Read, outer: str) -> None:
+    masks = read('[t]\nvalue.data.email = "email"')
+    [warning] = mask_warnings(masks, {"data": {"email": ANN}, outer: {"email": "bob@shop.test"}})
+    assert warning.text.startswith(f"value.{outer}.email has no rule")
+
+
+def test_the_digits_of_a_fraction_repeat_no_id(read: Read) -> None:
+    masks = read('[t]\nvalue.id = "digits"')
+    assert mask_warnings(masks, {"id": 12345678, "score": 0.12345678}) == []
+
+
+def test_a_parent_with_the_name_of_the_missing_field_is_a_doubt(read: Read) -> None:
+    masks = read('[t]\nvalue.email.email = "email"')
+    assert mask_warnings(masks, {"email": {"email": ANN}}, {"email": {"value": "bob@shop.test"}})
+
+
 def test_a_field_named_key_is_not_taken_for_the_masked_key(read: Read) -> None:
     masks = read('[t]\nkey = "text"')
     masks.dry_run_on_record("t", Record(b'{"tags": [{"key": "env"}]}', key=b"ann"))

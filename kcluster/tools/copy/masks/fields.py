@@ -52,7 +52,9 @@ class FieldMasker:
         self.clear: list[FieldPath] = []
         """The fields that have no rule, and are in no object with a rule."""
         self.clear_texts: list[tuple[FieldPath, str]] = []
-        """The strings and numbers of the fields in `clear`."""
+        """The strings and integers of the fields in `clear`."""
+        self.clear_amounts: list[tuple[FieldPath, str]] = []
+        """Their other numbers. These are not searched, because a fraction can have any digits."""
         self.clear_names: list[tuple[FieldPath, Iterable[str]]] = []
         """The names in the objects that have no `keep` rule, each with the path of its object. A
         map has data in its names, and no rule changes them."""
@@ -75,8 +77,10 @@ class FieldMasker:
 
     def note_unmasked(self, path: FieldPath, value: object) -> None:
         self.clear.append(path)
-        if isinstance(value, (str, int, float, Decimal)):
+        if isinstance(value, (str, int)):
             self.clear_texts.append((path, str(value)))
+        elif isinstance(value, (float, Decimal)):
+            self.clear_amounts.append((path, str(value)))
 
     def note_replaced(self, value: object, rule: MaskRule) -> None:
         if isinstance(value, (str, int, float, Decimal)):

@@ -21,7 +21,7 @@ from kcluster.errors import UsageError
 from kcluster.registry.client import RegistryClient, RegistryRefused
 from kcluster.registry.formats.schema import InvalidSchema
 from kcluster.registry.values import ValueDecoder
-from kcluster.tools.copy.masks.field_search import ENVELOPES, Searches
+from kcluster.tools.copy.masks.field_search import Searches
 from kcluster.tools.copy.masks.fields import FieldMasker
 from kcluster.tools.copy.masks.pseudonyms import Pseudonymizer, read_secret
 from kcluster.tools.copy.masks.records import RecordMasker, initial_searches
@@ -110,9 +110,8 @@ class _TopicMaskState:
     """The warnings about the topic's schemas, and about records that cannot be masked."""
     exposed: dict[FieldPath, MaskWarning] = field(default_factory=dict)
     """The sampled places without a rule that repeat a masked value, or look like a masked field."""
-    masked_names: dict[str, tuple[MaskRule, int]] = field(default_factory=dict)
-    """For the name of each field that was masked in a sampled record: its rule, and the number of
-    envelopes around it."""
+    masked_names: dict[str, MaskRule] = field(default_factory=dict)
+    """The names of the fields that were masked in sampled records, each with its rule."""
     lists_fields: bool = False
     """Whether a record has needed the full search for repeats. Later records probably need it too,
     so their fields are listed at once."""
@@ -390,9 +389,7 @@ def _track_unmasked_fields(topic: _TopicMaskState, masker: FieldMasker) -> None:
 def _warn_about_look_alikes(topic: _TopicMaskState, masker: RecordMasker) -> None:
     """Schemas are not searched, because a Protobuf file does not say which of its message types the
     records have, and a nested type has the same fields at the top level."""
-    for path, rule in masker.masked.items():
-        if rule.path[1:]:
-            topic.masked_names[rule.path[-1]] = rule, _count_envelopes(path)
+    topic.masked_names |= {rule.path[-1]: rule for rule in masker.masked.values() if rule.path[1:]}
     whole_parts = {rule.path for rule in topic.uses}
     for path, what, rule in _find_look_alikes(topic, masker):
         if path not in topic.exposed and len(topic.exposed) < NAMED_MAX:
@@ -406,18 +403,19 @@ def _find_look_alikes(
 ) -> Iterator[tuple[FieldPath, str, MaskRule]]:
     """Yield each field without a rule that has the "name" or the "value" of a masked field."""
     for path in masker.clear:
-        if path[1:] and (masked := topic.masked_names.get(normalize_name(path[-1]))):
-            rule, envelopes = masked
-            # An envelope has fields of its own, such as Debezium's `source.name`.
-            if _count_envelopes(path) >= envelopes:
-                yield path, "name", rule
-    for path, text in masker.clear_texts:
-        if (replacing := masker.replaced.get(text)) and is_doubtful(text, path):
-            yield path, "value", replacing
+        rule = topic.masked_names.get(normalize_name(path[-1]))
+        if rule and path[1:] and not _is_name_in_envelope(path, masker):
+            yield path, "name", rule
+    for path, text in (*masker.clear_texts, *masker.clear_amounts):
+        if (rule := masker.replaced.get(text)) and is_doubtful(text, path):
+            yield path, "value", rule
 
 
-def _count_envelopes(path: FieldPath) -> int:
-    return len(list(itertools.takewhile(ENVELOPES.__contains__, path[1:-1])))
+def _is_name_in_envelope(path: FieldPath, masker: FieldMasker) -> bool:
+    """Whether this is the name of a Debezium connector, or of a schema of Kafka Connect."""
+    if path[-2:] == ("source", "name"):
+        return (*path[:-2], "op") in masker.clear
+    return path[1] == "schema" and path[-1] == "name"
 
 
 def _warn_about_kept_letters(topic: _TopicMaskState, masker: FieldMasker) -> None:

@@ -32,7 +32,7 @@ def nearest_field(
     ratings = {}
     for field in dict.fromkeys(path[:end] for path in fields for end in range(2, len(path) + 1)):
         *around, name = map(normalize_name, field[1:])
-        if [*around, name] == parents[: len(around) + 1]:
+        if name != last_name and [*around, name] == parents[: len(around) + 1]:
             continue  # The rule leads through this object, as `customer.address.customer_id` does.
         is_beside = parents in (around, [outer for outer in around if outer not in ENVELOPES])
         likeness = field[0] == part and _name_similarity(last_name, name, counts_parts=is_beside)
