@@ -294,9 +294,15 @@ def test_after_a_copy_by_0_7_0_all_settings_count_as_those_of_the_owner() -> Non
 
 
 def test_records_that_retention_would_delete_at_once_are_refused_until_x_decides() -> None:
-    source = Cluster({}, old_records=3)
+    source = Cluster({}, old_records=100)
     plan = planned(source, Cluster())
-    assert "up to 3 records will be deleted" in plan.refusal
+    assert "up to 100 records will be deleted" in plan.refusal
     for choice in plan.refusal_hint.split(", and "):
         assert not planned(source, Cluster(), choice).refusal
-    assert not planned(Cluster({"cleanup.policy": "compact"}, old_records=3), Cluster()).refusal
+    assert not planned(Cluster({"cleanup.policy": "compact"}, old_records=100), Cluster()).refusal
+
+
+def test_a_few_expired_records_are_noted_if_the_target_gets_the_same_retention() -> None:
+    plan = planned(Cluster({}, old_records=3), Cluster())
+    assert not plan.refusal
+    assert any("up to 3 records will be deleted" in note for note in plan.notes)

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pytest
 
@@ -104,7 +104,7 @@ class ScriptedRun:
         self.damage: list[Damage] = []
         self.interrupted = threading.Event()
         self.progress: list[Progress] = []
-        cluster = SimpleNamespace(name=CLUSTER, status=self._status, image=self._image)
+        cluster = SimpleNamespace(name=CLUSTER, status=self._status, image=self._image, events=list)
         cluster_file = SimpleNamespace(name=CLUSTER, brokers=2, like_kafka="4.0")
         stand_ins = {
             "TOPIC": TOPIC,
@@ -115,7 +115,7 @@ class ScriptedRun:
             "StepRunner": self.steps.create,
             "ProgramRunner": lambda: self.program,
             "program_environment": lambda cluster, scenario: {},
-            "ProducerConnectionWatcher": contextlib.nullcontext,
+            "ProducerConnectionWatcher": lambda cluster: MagicMock(topics_with_acks_one=set),
             "find_hazards": lambda cluster, watcher: [],
             "load_verify_target": lambda name: None,
             "verify_cluster": lambda target, on_progress: SimpleNamespace(damage=self.damage),
