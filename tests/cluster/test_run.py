@@ -73,7 +73,8 @@ WAITING = """
 import os, signal, sys, time
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(9))
 print(os.getpid(), flush=True)
-time.sleep(60)
+for _ in range(600):  # If a signal comes just before a sleep, Python handles it only afterwards.
+    time.sleep(0.1)
 """
 
 
