@@ -1,8 +1,8 @@
 """Folds the events of a cluster into intervals with causes.
 
-No other code derives from the journal what broke, when and why, so `kcluster why`, the TUI,
-`kill-broker` and the verdicts of loads cannot disagree. The present state comes from a snapshot,
-never from the timeline. `find_obstacle` decides for both whether a partition takes writes.
+`kcluster why`, the TUI, `kill-broker` and the verdicts of loads all learn from the timeline what
+broke, when and why, so they agree. The present state comes from a snapshot, never from the
+timeline. `find_obstacle` decides for both whether a partition takes writes.
 
 - Events arrive out of order, except those of one process. So queries go by time, and an event from
   before an interval does not end it.

@@ -1,4 +1,4 @@
-"""Finds the partitions in which records were lost that not all in-sync replicas had. No I/O.
+"""Finds the partitions that have lost uncommitted records at a change of leader. No I/O.
 
 With acks=1, the leader has acknowledged such records. The loss is not certain, because only the
 producer knows which responses it has received.

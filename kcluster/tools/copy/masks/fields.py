@@ -54,7 +54,8 @@ class FieldMasker:
         self.clear_texts: list[tuple[FieldPath, str]] = []
         """The strings and integers of the fields in `clear`."""
         self.clear_amounts: list[tuple[FieldPath, str]] = []
-        """Their other numbers. These are not searched, because a fraction can have any digits."""
+        """The floats and decimals of the fields in `clear`. They are compared only as a whole,
+        because the digits of a fraction can contain a masked number by chance."""
         self.clear_names: list[tuple[FieldPath, Iterable[str]]] = []
         """The names in the objects that have no `keep` rule, each with the path of its object. A
         map has data in its names, and no rule changes them."""

@@ -387,8 +387,10 @@ def _track_unmasked_fields(topic: _TopicMaskState, masker: FieldMasker) -> None:
 
 
 def _warn_about_look_alikes(topic: _TopicMaskState, masker: RecordMasker) -> None:
-    """Schemas are not searched, because a Protobuf file does not say which of its message types the
-    records have, and a nested type has the same fields at the top level."""
+    """Warn of each field of a record that has no rule, but the name or the value of a masked field.
+
+    Schemas are not searched. A Protobuf file does not say which of its message types the records
+    have, so the fields of a nested type would also appear as unmasked fields at the top level."""
     topic.masked_names |= {rule.path[-1]: rule for rule in masker.masked.values() if rule.path[1:]}
     whole_parts = {rule.path for rule in topic.uses}
     for path, what, rule in _find_look_alikes(topic, masker):

@@ -51,8 +51,8 @@ def is_distinctive(text: str) -> bool:
 
 
 def is_doubtful(text: str, path: FieldPath) -> bool:
-    """Whether this place may have a masked value on purpose or by chance. `find_repeats` does not
-    report such a place."""
+    """Return whether a place that equals this masked value deserves a warning. `find_repeats`
+    does not report these values, because two fields can be equal by chance."""
     if _DATE.fullmatch(text):
         return True
     if _AMOUNT.fullmatch(text):
