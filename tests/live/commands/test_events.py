@@ -35,12 +35,17 @@ def following(*words: str) -> Iterator[Iterator[JsonObject]]:
         process.communicate()
 
 
-def next_event(events: Iterator[JsonObject], name: str, **fields: object) -> JsonObject:
+def first_events(events: Iterator[JsonObject], **wanted: JsonObject) -> list[JsonObject]:
+    """Return the first event of each kind that has these fields. They may arrive in any order,
+    because each process sends its own."""
+    found: dict[str, JsonObject] = {}
     for event in events:
-        output = {**event, **event.get("fields", {})}
-        if event["event"] == name and fields.items() <= output.items():
-            return event
-    raise AssertionError(f"the stream ended without {name}")
+        fields = wanted.get(event["event"])
+        if fields and fields.items() <= {**event, **event.get("fields", {})}.items():
+            found.setdefault(event["event"], event)
+        if len(found) == len(wanted):
+            return [found[name] for name in wanted]
+    raise AssertionError(f"the stream ended without {wanted.keys() - found.keys()}")
 
 
 def test_a_kill_is_told_from_the_signal_to_the_return(cluster: LiveCluster, topic: str) -> None:
@@ -48,22 +53,21 @@ def test_a_kill_is_told_from_the_signal_to_the_return(cluster: LiveCluster, topi
     with following() as events:
         next(events)
         cluster.kill(victim)
-        kill_events = [
-            next_event(events, "Signalled", broker=victim),
-            next_event(events, "Died", broker=victim),
+        kill_events = first_events(
+            events,
+            Signalled={"broker": victim},
+            Died={"broker": victim},
             # At once, not when its session has expired.
-            next_event(events, "BrokerFenced", broker=victim, cause="died"),
-            next_event(events, "Elected", topic=topic, before=victim),
-            next_event(events, "BecameLeader", topic=topic),
-        ]
+            BrokerFenced={"broker": victim, "cause": "died"},
+            Elected={"topic": topic, "before": victim},
+            BecameLeader={"topic": topic, "leader_epoch": 1},
+        )
         cluster.start(victim)
-        kill_events += [
-            next_event(events, "BrokerRegistered", broker=victim),
-            next_event(events, "IsrExpanded", topic=topic),
-        ]
+        kill_events += first_events(
+            events, BrokerRegistered={"broker": victim}, IsrExpanded={"topic": topic}
+        )
     times = [event["monotonic_ns"] for event in kill_events]
     assert times == sorted(times)
-    assert [event["seq"] for event in kill_events] == sorted(event["seq"] for event in kill_events)
     assert kill_events[0]["text"] == "SIGKILL sent"
     leader = kill_events[4]["process"]
     assert kill_events[3]["fields"]["leader"] == leader != victim
