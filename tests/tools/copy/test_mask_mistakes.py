@@ -198,6 +198,14 @@ def test_the_fields_of_an_envelope_are_no_look_alikes(read: Read) -> None:
     assert warning.text.startswith("value.after.boss.name has no rule")
 
 
+def test_a_name_below_schema_is_exempt_only_in_an_envelope_of_kafka_connect(read: Read) -> None:
+    masks = read('[t]\nvalue.name = "name"')
+    schema = {"name": "shop.Customer"}
+    assert mask_warnings(masks, {"schema": schema, "payload": {"name": "Ann"}}) == []
+    [warning] = mask_warnings(masks, {"schema": schema, "name": "Ann"})
+    assert warning.text.startswith("value.schema.name has no rule")
+
+
 @pytest.mark.parametrize("outer", ["actor", "source", "schema"])
 def test_an_object_named_like_an_envelope_hides_no_look_alike(read: Read, outer: str) -> None:
     masks = read('[t]\nvalue.data.email = "email"')

@@ -417,7 +417,9 @@ def _is_name_in_envelope(path: FieldPath, masker: FieldMasker) -> bool:
     """Whether this is the name of a Debezium connector, or of a schema of Kafka Connect."""
     if path[-2:] == ("source", "name"):
         return (*path[:-2], "op") in masker.clear
-    return path[1] == "schema" and path[-1] == "name"
+    if path[1] != "schema" or path[-1] != "name":
+        return False
+    return any(outer == path[:1] and "payload" in names for outer, names in masker.clear_names)
 
 
 def _warn_about_kept_letters(topic: _TopicMaskState, masker: FieldMasker) -> None:
