@@ -56,6 +56,7 @@ from kcluster.cluster.operations.restore import restore_snapshot
 from kcluster.cluster.owned_supervisor import OwnedSupervisor
 from kcluster.cluster.process_control import FailoverResult, KillOptions
 from kcluster.cluster.process_lookup import PartitionName, PartitionOrTopic, RoleSelector
+from kcluster.cluster.project.file import Project
 from kcluster.cluster.project.initial_content import InitialContent
 from kcluster.cluster.project.start_options import ClusterOrigin
 from kcluster.cluster.reassignments import REASSIGN_S, Reassignments
@@ -680,15 +681,15 @@ class Cluster:
         cluster is not read again, and neither are its seed records."""
         self._reset(permit_deletion(self.directory, "reset", self._caller), file)
 
-    def _reset(self, permit: DeletionPermit, file: str | Path | None) -> list[Path]:
-        """Reset the cluster, and return the files and directories from which it was filled."""
+    def _reset(self, permit: DeletionPermit, file: str | Path | None) -> Sequence[Project]:
+        """Reset the cluster, and return the project files from which it was filled."""
         added_file = Path(file).expanduser().absolute() if file else None
         content = reset.plan_content(self._local, self._content, self.schemas, added_file)
         self._heal_and_start_all()
         reset.empty(permit, self._local, content)
         self._reassignments.forget_all_moves()
         reset.refill(self._local, content, _warn)
-        return [path for project in content.projects for path in project.input_paths()]
+        return content.projects
 
     def _heal_and_start_all(self, timeout: float | None = None) -> None:
         for scenario in self._scenarios:

@@ -64,7 +64,7 @@ def reset(
     permit = project_guard.permit_for_command(context, "reset", cluster_directory(cluster))
     with Cluster.attach(cluster) as running:
         warning = consumers_warning(running.clients)
-        inputs = running._reset(permit, added)
+        projects = running._reset(permit, added)
         image = running.image()
     if warning:
         output.warning(warning)
@@ -73,6 +73,7 @@ def reset(
     stays = f"; its clock stays {duration_text(ahead_ms)} ahead" if ahead_ms else ""
     view = partial(output.success, f"cluster {cluster} is reset{stays}")
     state = {"cluster": cluster, "topics": topics, "ahead_ms": ahead_ms}
+    inputs = (path for project in projects for path in project.input_paths())
     paths = {"files": list(map(str, files)), "inputs": list(map(str, inputs))}
     display(output_format, view, **state, **paths, warning=warning)
 
