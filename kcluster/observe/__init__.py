@@ -24,7 +24,8 @@ old_events         the fields that earlier releases did not store in events
 failover_steps     the steps of a failover after a kill
 write_obstacles    decides whether a partition takes writes, and why not
 topic_impact       the outages and possible losses of partitions, with their reasons
-impact_texts       describes them in lines
+uncommitted_losses the records that a producer may have lost with acks=1
+impact_texts       describes outages and losses in lines
 kill_prediction    which partitions would take no writes after a kill
 write_stalls       the partitions whose steady writes a fault has stopped
 change_texts       says what a kill, a pause or a start has changed in leaders and ISRs

@@ -97,7 +97,7 @@ class TopicImpact(msgspec.Struct, frozen=True, kw_only=True):
     limits: list[str] = []
     """What was not examined."""
     are_losses_known: bool = True
-    """False if the cluster could not be examined at all."""
+    """False if a loss could have gone unnoticed, as when the cluster could not be examined."""
     max_outage_ms: int | None = None
     """A longer outage fails the check."""
 

@@ -6,7 +6,7 @@ state before the first fault --> faults --> state, and the journal since then --
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container, Sequence
+from collections.abc import Collection, Container, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -30,6 +30,7 @@ from kcluster.observe.topic_impact import (
     explain_outage,
     find_losses,
 )
+from kcluster.observe.uncommitted_losses import find_uncommitted_losses
 from kcluster.processes.datadir.journal import events_after, last_events
 from kcluster.wire.bus.events import ClusterEvent
 
@@ -69,16 +70,21 @@ class ImpactWatch:
             self._error = _describe_error(error)
 
     def examine(
-        self, own_topics: Container[str] = (), max_outage_ms: int | None = None
+        self,
+        own_topics: Container[str] = (),
+        max_outage_ms: int | None = None,
+        acks_one_topics: Collection[str] = (),
     ) -> TopicImpact:
         """Return what has happened to all topics but these since the watch was created. An outage
         that exceeds `max_outage_ms` is listed even if it is in these topics, or an ordinary
-        failover."""
+        failover. In `acks_one_topics`, a record that only the leader had is a possible loss."""
         impact = TopicImpact(unknown=self._error, are_losses_known=False)
         begun_s = clock.monotonic()
         try:
             while self._before is not None and self._before.image is not None:
-                impact, wait_s = self._examine_now(self._before, own_topics, max_outage_ms)
+                impact, wait_s = self._examine_now(
+                    self._before, own_topics, max_outage_ms, acks_one_topics
+                )
                 if clock.monotonic() >= begun_s + wait_s:
                     break
                 clock.sleep(POLL_S)
@@ -87,7 +93,11 @@ class ImpactWatch:
         return replace(impact, max_outage_ms=max_outage_ms)
 
     def _examine_now(
-        self, before: _State, own_topics: Container[str], max_outage_ms: int | None
+        self,
+        before: _State,
+        own_topics: Container[str],
+        max_outage_ms: int | None,
+        acks_one_topics: Collection[str],
     ) -> tuple[TopicImpact, float]:
         """Return the impact so far, and for how many seconds more events are worth waiting for."""
         after = self._read_state(last_image=before.image)
@@ -110,12 +120,16 @@ class ImpactWatch:
         processes = [after.snapshot.coordinator.state, *(it.state for it in after.snapshot.brokers)]
         will_be_known = set(processes) <= {"running", "starting"} and not timeline.gaps
         wait_s = OUTCOME_S if will_be_known and not all(it.is_certain for it in losses) else 0.0
+        unreported = set(acks_one_topics) - {loss.topic for loss in losses}
+        losses += find_uncommitted_losses(before.snapshot, events, unreported)
         partitions = after.snapshot.partitions
         # The metadata of `before` proves nothing about the events since then. But without a running
         # process, no event can be under way either.
         is_consistent = image is before.image or timeline.partitions.agrees_with(partitions)
         if timeline.gaps or not is_consistent:
-            impact = TopicImpact(losses=losses, unknown=MISSING_EVENTS)
+            # The supervisor remembers the losses of committed records. Only events show the others.
+            are_known = not acks_one_topics
+            impact = TopicImpact(losses=losses, unknown=MISSING_EVENTS, are_losses_known=are_known)
             return impact, 0.0 if timeline.gaps else max(wait_s, SETTLE_S)
 
         outages = []

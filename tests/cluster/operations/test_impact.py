@@ -85,12 +85,12 @@ class Run:
     def begin(self) -> None:
         self._watch = impact.ImpactWatch(self.connections)
 
-    def end(self, at=10_000, max_outage_ms=None) -> list[str]:
+    def end(self, at=10_000, max_outage_ms=None, acks_one=()) -> list[str]:
         journal = Journal(self._logs, first_id=1)
         journal.append(self.journal.events)
         journal.close()
         self.now_ms = at
-        self.impact = self._watch.examine(["load"], max_outage_ms)
+        self.impact = self._watch.examine(["load"], max_outage_ms, acks_one)
         return [line.text for line in describe_impact(self.impact, has_own_topic=True)]
 
 
@@ -422,3 +422,40 @@ def test_a_second_unclean_election_can_bring_the_records_back(unclean) -> None:
     announce_losses(unclean)
     unclean.end()
     assert (unclean.impact.losses, unclean.impact.verdict) == ([], "ok")
+
+
+@pytest.mark.parametrize(("topic", "verdict"), [("orders", "incomplete"), ("payments", "ok")])
+def test_a_truncation_is_a_possible_loss_only_with_acks_one(run, topic, verdict) -> None:
+    run.create("orders", [1, 2, 3])
+    run.begin()
+    run.journal.by(1_000, 1, t.Truncated("orders", 0, 100, 70))
+    [line] = run.end(acks_one=[topic])
+    assert run.impact.verdict == verdict
+    assert line.startswith("orders-0 may have lost acknowledged records") == (topic == "orders")
+
+
+@pytest.mark.parametrize(
+    ("victim", "next_end", "expected"), [(1, 70, ["orders-0"]), (1, 100, []), (3, 70, [])]
+)
+def test_a_power_loss_counts_with_acks_one_if_the_next_leader_has_less_than_the_old_one(
+    run, victim, next_end, expected
+) -> None:
+    run.create("orders", [1, 2, 3])
+    run.begin()
+    run.journal.lost_power(1_000, victim)
+    run.decide(1_005, "orders", 2, [id for id in (1, 2, 3) if id != victim], "died")
+    run.journal.by(1_010, 2, t.BecameLeader("orders", 0, 1, next_end))
+    run.journal.read_log(1_020, victim, ("orders", 0), range(100))
+    run.end(acks_one=["orders"])
+    assert [str(loss.tp) for loss in run.impact.losses] == expected
+
+
+@pytest.mark.parametrize(("acks_one", "verdict"), [(["orders"], "incomplete"), ([], "ok")])
+def test_missing_events_could_hide_a_loss_with_acks_one(run, acks_one, verdict) -> None:
+    run.create("orders", [1, 2, 3])
+    run.begin()
+    run.journal.by(1_000, 1, t.Truncated("orders", 0, 100, 70))
+    run.journal.by(2_000, 1, t.BecameLeader("orders", 0, 2, 70))
+    del run.journal.events[0]
+    run.end(acks_one=acks_one)
+    assert run.impact.verdict == verdict

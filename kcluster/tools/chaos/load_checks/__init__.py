@@ -6,7 +6,6 @@ records             finds lost, duplicated and reordered records
 transactions        checks what consumers with read_committed received
 share_groups        checks what the members of a share group received
 client_hazards      finds what brokers can see of the mistakes of a program of the user
-uncommitted_losses  finds the records that such a program may have lost with acks=1
 check_result        the anomalies, and where they are
 anomaly_causes      the cause of each anomaly, from the journal of the cluster
 fault_periods       what was broken when, from the same journal

@@ -40,7 +40,6 @@ from kcluster.tools.chaos.load_checks.client_hazards import (
     ProducerConnectionWatcher,
     find_hazards,
 )
-from kcluster.tools.chaos.load_checks.uncommitted_losses import find_uncommitted_losses
 from kcluster.tools.chaos.reports import last_verdict
 from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport, with_impact
 from kcluster.tools.chaos.reports.wording import as_json, describe_exit, verdict_sentence
@@ -162,17 +161,14 @@ def run_scenario(
         )
         load.stop_and_drain()
         report = load.check_and_report(end.at_ms, has_program=program is not None, is_final=False)
-        impact = impact_watch.examine([TOPIC], options.max_outage_ms)
+        acks_one_topics = watch.topics_with_acks_one() if watch else set()
+        impact = impact_watch.examine([TOPIC], options.max_outage_ms, acks_one_topics)
         report = _with_step_results(report, steps, len(scenario.steps), has_lasted=has_lasted)
         if program is not None:
             report = with_program_result(
                 report, code, *_verify_program_topic_logs(cluster, on_progress)
             )
             report = replace(report, program_warnings=find_hazards(cluster, watch))
-        if watch is not None:
-            topics = watch.topics_with_acks_one() - {loss.topic for loss in impact.losses}
-            losses = find_uncommitted_losses(cluster.events(), topics, watch.since_ms)
-            impact = replace(impact, losses=[*impact.losses, *losses])
         load.publish_verdict(report)
         report = with_impact(report, impact)
         if steps.failed_checks and report.verdict in ("ok", "untested"):

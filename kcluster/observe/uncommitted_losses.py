@@ -6,12 +6,13 @@ producer knows which responses it has received.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Sequence
 from typing import Final
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.core.traces import BecameFollower, BecameLeader, Truncated
 from kcluster.observe.event_traces import LogAtPowerLoss, trace_of
+from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.observe.topic_impact import ReportedLoss
 from kcluster.wire.bus.events import ClusterEvent
 
@@ -19,9 +20,10 @@ REASON: Final = "a producer uses acks=1, and a new leader lacked records of the 
 
 
 def find_uncommitted_losses(
-    events: Iterable[ClusterEvent], topics: Container[str], since_ms: int
+    before: ClusterSnapshot, events: Iterable[ClusterEvent], topics: Container[str]
 ) -> list[ReportedLoss]:
-    """Return the possible losses in these topics since the monotonic time `since_ms`."""
+    """Return the possible losses in these topics. `events` have followed the state `before`."""
+    leaders = {status.tp: {status.leader: status.leader_epoch} for status in before.partitions}
     by_partition: dict[TopicPartition, list[ClusterEvent]] = {}
     for event in events:
         if event.topic in topics:
@@ -35,12 +37,13 @@ def find_uncommitted_losses(
             prevention="acks=all",
         )
         for tp, history in sorted(by_partition.items())
-        if any(event.monotonic_ns // 1_000_000 >= since_ms for event in _signs_of_loss(history))
+        if _shows_loss(history, leaders.get(tp, {}))
     ]
 
 
-def _signs_of_loss(history: Sequence[ClusterEvent]) -> Iterator[ClusterEvent]:
-    """Yield the events of one partition that show a loss.
+def _shows_loss(history: Sequence[ClusterEvent], first_leader: dict[int, int]) -> bool:
+    """Whether the events of one partition show a loss. `first_leader` maps the broker that led
+    before them to its leader epoch.
 
     A former leader truncates the records that only it had. After a power loss it may have nothing
     left to truncate, so the end of its log is compared with that of the next leader."""
@@ -50,11 +53,11 @@ def _signs_of_loss(history: Sequence[ClusterEvent]) -> Iterator[ClusterEvent]:
         for _, trace in traces
         if isinstance(trace, BecameLeader)
     }
-    led_epochs: dict[int, int] = {}
+    led_epochs = dict(first_leader)
     for event, trace in traces:
         match trace:
             case Truncated():
-                yield event
+                return True
             case BecameLeader():
                 led_epochs[event.process] = trace.leader_epoch
             case BecameFollower():
@@ -62,4 +65,5 @@ def _signs_of_loss(history: Sequence[ClusterEvent]) -> Iterator[ClusterEvent]:
             case LogAtPowerLoss(is_damaged=True) if event.broker in led_epochs:
                 later = [epoch for epoch in epoch_starts if epoch > led_epochs[event.broker]]
                 if not later or epoch_starts[min(later)] < trace.log_end_offset:
-                    yield event
+                    return True
+    return False
