@@ -65,6 +65,18 @@ def test_offsets_expire_after_seven_days(cluster: Cluster) -> None:
     ]
 
 
+def test_the_retention_of_offsets_begins_again_at_a_restore(cluster: Cluster) -> None:
+    cluster.topic("orders", config={"retention.ms": -1}).send("book")
+    offsets = {TopicPartition("orders", 0): 1}
+    cluster._own_admin.commit("billing", offsets)
+    cluster.advance(days=6)
+    cluster.restore(cluster.snapshot())
+    cluster.advance(days=6)
+    assert cluster._own_admin.committed("billing") == offsets
+    cluster.advance(days=1)
+    assert cluster._own_admin.committed("billing") == {}
+
+
 def test_a_transaction_is_aborted_after_fifteen_minutes(cluster: Cluster) -> None:
     cluster.topic("orders").send("before")
     with (

@@ -92,7 +92,8 @@ def restore(
     The cluster must be running.
 
     If records of a topic have passed their retention time since the save, the topic gets
-    retention.ms=-1, so that the brokers keep them.
+    retention.ms=-1, so that the brokers keep them. The retention time of committed offsets begins
+    again at the restore.
 
     \b
     kcluster snapshot restore before-the-test

@@ -212,6 +212,7 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
             max_size=number("group.max.size"),
             commit_timeout_ms=number("offsets.commit.timeout.ms"),
             retention_ms=number("offsets.retention.minutes") * 60_000,
+            restored_ms=self._state.image.restored_ms,
             streams_of=self._streams_settings,
             consumer_session_timeout_ms=bounded_setting("session.timeout.ms"),
             consumer_heartbeat_interval_ms=bounded_setting("heartbeat.interval.ms"),

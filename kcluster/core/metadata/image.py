@@ -75,6 +75,8 @@ class ClusterImage:
         self.next_producer_id = 0
         self.fenced_producer_ids_end = 0
         """Transactional producers with a lower id are fenced (`ProducersFenced`)."""
+        self.restored_ms = -1
+        """When a snapshot was last restored, by the cluster's clock; -1 if none was."""
         self.clock = REAL_TIME
         self.responses: dict[int, ResponseCache] = {}
         """The responses to forwarded requests that have changed the metadata, by broker id. Only
@@ -175,6 +177,7 @@ class ClusterImage:
                 self.next_producer_id = record.next_producer_id
             case r.ProducersFenced():
                 self.fenced_producer_ids_end = record.end_producer_id
+                self.restored_ms = record.restored_ms
             case r.ClockAdvanced():
                 self.clock = self.clock.with_jump(record.at_ms, record.by_ms)
             case r.FeatureChanged():
@@ -221,7 +224,7 @@ class ClusterImage:
         if self.next_producer_id:
             out.append(r.ProducerIdsAllocated(self.next_producer_id))
         if self.fenced_producer_ids_end:
-            out.append(r.ProducersFenced(self.fenced_producer_ids_end))
+            out.append(r.ProducersFenced(self.fenced_producer_ids_end, self.restored_ms))
         out += [r.ClockAdvanced(*jump) for jump in self.clock.jumps]
         return out
 

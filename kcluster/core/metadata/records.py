@@ -206,6 +206,8 @@ class ProducersFenced(msgspec.Struct, frozen=True, tag=True):
     `end_producer_id` began before the restore, and have to be replaced by new ones."""
 
     end_producer_id: int
+    restored_ms: int = -1
+    """The time of the restore by the cluster's clock; -1 before release 0.8.0."""
 
 
 class ClockAdvanced(msgspec.Struct, frozen=True, tag=True):

@@ -34,18 +34,23 @@ from kcluster.errors import CorruptLogError
 
 
 def build_restored_log(
-    saved: Files, present: Files, applied_offset: int = 0, kept_topics: Sequence[str] = ()
+    saved: Files,
+    present: Files,
+    now_ms: int,
+    applied_offset: int = 0,
+    kept_topics: Sequence[str] = (),
 ) -> dict[str, bytes]:
     """Return the files of the restored metadata log, by path.
 
     The restored log has the metadata of the log in `saved`, and continues after the log in
-    `present` and after `applied_offset`. The `kept_topics` get no retention by time. Raises
-    CorruptLogError when the saved log is damaged."""
+    `present` and after `applied_offset`. `now_ms` is the real time. The `kept_topics` get no
+    retention by time. Raises CorruptLogError when the saved log is damaged."""
     image = MetadataLog(saved, 0).load(Turn())
     offset = max(image.next_offset, _offset_beyond_log(present), applied_offset)
     image.next_offset = offset + 1
     image.next_producer_id = image.next_offset * PRODUCER_ID_BLOCK
     image.fenced_producer_ids_end = image.next_producer_id
+    image.restored_ms = now_ms + image.clock.ahead_ms
     for topic in image.topics.values():
         for index, state in topic.partitions.items():
             topic.partitions[index] = msgspec.structs.replace(state, leader_epoch=offset)

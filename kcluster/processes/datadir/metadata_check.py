@@ -15,6 +15,7 @@ from __future__ import annotations
 import shlex
 from pathlib import Path
 
+from kcluster.basics.clock import wall_ms
 from kcluster.basics.command_hints import runnable
 from kcluster.basics.entry_names import Entry
 from kcluster.core.log.checkpoints import read_previous_broker_epoch
@@ -81,7 +82,7 @@ def continue_older_metadata(directory: Path, image: ClusterImage) -> list[str]:
         return []
     coordinator_dir = directory / COORDINATOR_NAME
     files = ReadOnlyFiles(coordinator_dir)
-    for path, content in build_restored_log(files, files, applied_offset).items():
+    for path, content in build_restored_log(files, files, wall_ms(), applied_offset).items():
         replace_file(coordinator_dir / path, content)
     return [
         "the metadata of this copy is older than its brokers' files, so later changes are lost, "

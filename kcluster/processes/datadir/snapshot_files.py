@@ -33,6 +33,7 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.clock import wall_ms
 from kcluster.basics.command_hints import command_with_name
 from kcluster.basics.entry_names import Entry, is_directory_name
 from kcluster.basics.partitions import TopicPartition
@@ -329,7 +330,9 @@ def commit_restore(cluster_dir: Path, kept_topics: Sequence[str] = ()) -> None:
     saved = next_dir / COORDINATOR_NAME  # The snapshot itself may have been deleted meanwhile.
     with _deleted_on_error(next_dir):
         present = ReadOnlyFiles(cluster_dir / COORDINATOR_NAME)
-        files = build_restored_log(ReadOnlyFiles(saved), present, kept_topics=kept_topics)
+        files = build_restored_log(
+            ReadOnlyFiles(saved), present, wall_ms(), kept_topics=kept_topics
+        )
         _delete_directory(next_dir / COORDINATOR_NAME / METADATA)
         make_directory(next_dir / COORDINATOR_NAME / METADATA)
         for name, content in files.items():

@@ -281,7 +281,7 @@ RECORDS: st.SearchStrategy[r.Record] = st.one_of(
         st.one_of(st.none(), st.text(max_size=3)),
     ),
     st.builds(r.ProducerIdsAllocated, st.integers(1, 5000)),
-    st.builds(r.ProducersFenced, st.integers(1, 5000)),
+    st.builds(r.ProducersFenced, st.integers(1, 5000), st.integers(-1, 5000)),
     st.builds(r.FeatureChanged, st.sampled_from("xy"), st.integers(0, 3)),
     st.builds(r.ClusterCreated, st.text(min_size=1, max_size=4)),
     st.builds(

@@ -41,7 +41,7 @@ def saved() -> MetadataLogHarness:
 
 def restored(before: MetadataLogHarness, present: MetadataLogHarness) -> MetadataLogHarness:
     disk = SimDisk()
-    for path, content in build_restored_log(before.disk, present.disk).items():
+    for path, content in build_restored_log(before.disk, present.disk, now_ms=0).items():
         assert disk.perform(Replace(path, content)) == 0
     return MetadataLogHarness(disk)
 

@@ -33,6 +33,9 @@ class GroupSettings(msgspec.Struct, frozen=True, kw_only=True):
     commit_timeout_ms: int = 5_000
     retention_ms: int = 604_800_000
     """How long offsets are kept that no member uses."""
+    restored_ms: int = -1
+    """When a snapshot was last restored. The retention time of offsets begins again then, because
+    an old snapshot would otherwise lose them minutes after its restore."""
 
     streams_of: Callable[[str], StreamsSettings] = lambda group_id: StreamsSettings()
 

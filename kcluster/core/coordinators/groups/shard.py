@@ -253,7 +253,9 @@ class GroupShard(GroupTable):
         by_age_alone = OffsetExpiryRule(subscribed=set(), since_ms=-1)
         if not group.offsets.expired_partitions(by_age_alone, wall_ms, retention_ms):
             return []
-        return group.offsets.expired_partitions(group.offset_expiry_rule(), wall_ms, retention_ms)
+        if rule := group.offset_expiry_rule():
+            rule = rule._replace(since_ms=max(rule.since_ms, self.settings.restored_ms))
+        return group.offsets.expired_partitions(rule, wall_ms, retention_ms)
 
     def topics_deleted(self, turn: Turn, topics: set[str]) -> None:
         """Delete the offsets of deleted topics. Otherwise they would also apply to new topics with
