@@ -198,6 +198,27 @@ def test_the_fields_of_an_envelope_are_no_look_alikes(read: Read) -> None:
     assert warning.text.startswith("value.after.boss.name has no rule")
 
 
+def test_an_envelope_of_debezium_is_known_by_its_payload_and_op(read: Read) -> None:
+    event = {"op": "c", "source": {"name": "shop"}, "after": {"name": "Ann"}}
+    assert mask_warnings(read('[t]\nvalue.after.name = "name"\nvalue.op = "keep"'), event) == []
+    transfer = {"op": "transfer", "source": {"name": "Bob"}, "target": {"name": "Ann"}}
+    [warning] = mask_warnings(read('[t]\nvalue.target.name = "name"'), transfer)
+    assert warning.text.startswith("value.source.name has no rule")
+
+
+@pytest.mark.parametrize(
+    ("phone", "other", "count"),
+    [
+        ("4915112345678", 4915112345678.0, 1),
+        (4915112345678.0, "4915112345678", 1),
+        ("4915112345678", 0.4915112345678, 0),
+    ],
+)
+def test_a_whole_float_repeats_an_integer(read: Read, phone, other, count: int) -> None:
+    masks = read('[t]\nvalue.phone = "digits"')
+    assert len(mask_warnings(masks, {"phone": phone, "other": other})) == count
+
+
 def test_a_name_below_schema_is_exempt_only_in_an_envelope_of_kafka_connect(read: Read) -> None:
     masks = read('[t]\nvalue.name = "name"')
     schema = {"name": "shop.Customer"}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable
 from decimal import Decimal
 from typing import Any, Final
@@ -25,6 +26,9 @@ from kcluster.tools.copy.masks.rules import CONSTANT, FieldPath, MaskRule, path_
 
 _OPAQUE_ANY: Final = frozenset({"@type", "@bytes"})
 """The fields of a Protobuf `Any` that could not be decoded."""
+
+_WHOLE_NUMBER: Final = re.compile(r"(-?\d+)(?:\.0+)?")
+"""A float or decimal like this counts as an integer, too: pandas writes an id as `12345678.0`."""
 
 
 class MaskingError(Exception):
@@ -82,10 +86,16 @@ class FieldMasker:
             self.clear_texts.append((path, str(value)))
         elif isinstance(value, (float, Decimal)):
             self.clear_amounts.append((path, str(value)))
+            if whole := _WHOLE_NUMBER.fullmatch(str(value)):
+                self.clear_texts.append((path, whole[1]))
 
     def note_replaced(self, value: object, rule: MaskRule) -> None:
         if isinstance(value, (str, int, float, Decimal)):
             self.replaced[str(value)] = rule
+            if isinstance(value, (float, Decimal)) and (
+                whole := _WHOLE_NUMBER.fullmatch(str(value))
+            ):
+                self.replaced[whole[1]] = rule
         elif isinstance(value, dict | list):
             for item in value.values() if isinstance(value, dict) else value:
                 self.note_replaced(item, rule)
