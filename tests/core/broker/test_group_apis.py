@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.basics.partitions import TopicId
+from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.delete_groups import DeleteGroupsRequest
 from kcluster.wire.messages.describe_groups import DescribeGroupsRequest
@@ -169,6 +170,23 @@ def test_the_retention_time_of_a_commit_applies(version: int) -> None:
         groups.settle()
         offsets.append(groups.offset())
     assert offsets == [5, -1 if version <= 4 else 5]
+
+
+def test_the_retention_time_of_a_commit_begins_again_at_a_restore() -> None:
+    groups = Groups()
+    groups.ask(commit(4, retention_time_ms=1000), 4)
+    broker = groups.harness[1]
+    groups.harness.commit_metadata(r.ProducersFenced(1000, broker.turn.wall_ms + 900))
+    broker.core.context.groups.on_settings_change()
+    offsets = []
+    for wait_ms in (1500, 1000):
+        groups.harness.wait(wait_ms)
+        broker.run()
+        broker.core.context.groups.expire_offsets(broker.turn)
+        broker.run()
+        groups.settle()
+        offsets.append(groups.offset())
+    assert offsets == [5, -1]
 
 
 @pytest.mark.parametrize("version", versions(8))

@@ -21,6 +21,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from kcluster.basics.partitions import ZERO_TOPIC_ID, TopicId
+from kcluster.core.coordinators.groups.settings import GroupSettings
 
 DELETED: Final = -(1 << 63) - 1
 """The offset of an entry that is a deletion.
@@ -155,7 +156,7 @@ class GroupOffsetStore:
         return sorted(stored.union(self._pending))
 
     def expired_partitions(
-        self, expiry: OffsetExpiryRule | None, now_ms: int, retention_ms: int
+        self, expiry: OffsetExpiryRule | None, now_ms: int, settings: GroupSettings
     ) -> list[TopicAndPartition]:
         """Return the partitions whose offsets have expired (KIP-211). `now_ms` is the wall
         clock."""
@@ -167,10 +168,11 @@ class GroupOffsetStore:
             entry = slot[-1]
             if entry.offset == DELETED or partition[0] in subscribed or partition in self._pending:
                 continue
+            begin_ms = max(entry.commit_ms, settings.restored_ms)
             if entry.expire_ms >= 0:
-                is_due = now_ms >= entry.expire_ms
+                is_due = now_ms - begin_ms >= entry.expire_ms - entry.commit_ms
             else:
-                is_due = now_ms - max(entry.commit_ms, since_ms) >= retention_ms
+                is_due = now_ms - max(begin_ms, since_ms) >= settings.retention_ms
             if is_due:
                 due.append(partition)
         return due

@@ -247,15 +247,12 @@ class GroupShard(GroupTable):
         return False
 
     def _expired_partitions(self, group: AnyGroup, wall_ms: int) -> list[TopicAndPartition]:
-        retention_ms = self.settings.retention_ms
         # The group's own rule needs the subscriptions of all members, which a classic group has to
         # decode. It is not needed while no offset is old enough.
         by_age_alone = OffsetExpiryRule(subscribed=set(), since_ms=-1)
-        if not group.offsets.expired_partitions(by_age_alone, wall_ms, retention_ms):
+        if not group.offsets.expired_partitions(by_age_alone, wall_ms, self.settings):
             return []
-        if rule := group.offset_expiry_rule():
-            rule = rule._replace(since_ms=max(rule.since_ms, self.settings.restored_ms))
-        return group.offsets.expired_partitions(rule, wall_ms, retention_ms)
+        return group.offsets.expired_partitions(group.offset_expiry_rule(), wall_ms, self.settings)
 
     def topics_deleted(self, turn: Turn, topics: set[str]) -> None:
         """Delete the offsets of deleted topics. Otherwise they would also apply to new topics with
