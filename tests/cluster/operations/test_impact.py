@@ -459,3 +459,14 @@ def test_missing_events_could_hide_a_loss_with_acks_one(run, acks_one, verdict) 
     del run.journal.events[0]
     run.end(acks_one=acks_one)
     assert run.impact.verdict == verdict
+
+
+@pytest.mark.parametrize(("acks_one", "waited_ms"), [(["orders"], 10_000), ([], 0)])
+def test_a_former_leader_gets_time_to_truncate_records_of_acks_one(run, acks_one, waited_ms):
+    run.create("orders", [1, 2, 3])
+    run.begin()
+    run.journal.killed(1_000, 1)
+    run.decide(1_005, "orders", 2, [2, 3], "died")
+    run.journal.ready(2_000, 1)
+    run.end(at=2_000, acks_one=acks_one)
+    assert run.now_ms == 2_000 + waited_ms
