@@ -220,7 +220,7 @@ LATEST: Final = FindingCause(
     is_of_reader=True,
 )
 NO_IDEMPOTENCE: Final = FindingCause(
-    "the broker cannot tell a batch that is sent again from a new one",
+    "the broker cannot recognise a batch that is sent again, or out of order",
     "write with an idempotent producer",
     Change.IDEMPOTENCE,
     needs_acks_all=True,
