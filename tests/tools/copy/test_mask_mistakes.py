@@ -192,16 +192,18 @@ def test_a_look_alike_is_found_in_a_record_without_the_masked_field(read: Read) 
 
 def test_the_fields_of_an_envelope_are_no_look_alikes(read: Read) -> None:
     masks = read('[t]\nvalue.after.name = "name"')
-    event = {"op": "c", "source": {"name": "shop"}, "after": {"name": "Ann"}}
+    event = {"op": "c", "source": {"connector": "mysql", "name": "shop"}, "after": {"name": "Ann"}}
     assert mask_warnings(masks, event) == []
     [warning] = mask_warnings(masks, event | {"after": {"name": "Ann", "boss": {"name": "Bob"}}})
     assert warning.text.startswith("value.after.boss.name has no rule")
 
 
-def test_an_envelope_of_debezium_is_known_by_its_payload_and_op(read: Read) -> None:
-    event = {"op": "c", "source": {"name": "shop"}, "after": {"name": "Ann"}}
+def test_an_envelope_of_debezium_is_known_by_its_connector(read: Read) -> None:
+    event = {"op": "c", "source": {"connector": "mysql", "name": "shop"}, "after": {"name": "Ann"}}
     assert mask_warnings(read('[t]\nvalue.after.name = "name"\nvalue.op = "keep"'), event) == []
-    transfer = {"op": "transfer", "source": {"name": "Bob"}, "target": {"name": "Ann"}}
+    truncation = {"op": "t", "source": event["source"]}
+    assert mask_warnings(read('[t]\nvalue.after.name = "name"'), event, truncation) == []
+    transfer = {"op": "transfer", "after": 50, "source": {"name": "Bob"}, "target": {"name": "Ann"}}
     [warning] = mask_warnings(read('[t]\nvalue.target.name = "name"'), transfer)
     assert warning.text.startswith("value.source.name has no rule")
 
@@ -210,7 +212,7 @@ def test_an_envelope_of_debezium_is_known_by_its_payload_and_op(read: Read) -> N
     ("phone", "other", "count"),
     [
         ("4915112345678", 4915112345678.0, 1),
-        (4915112345678.0, "4915112345678", 1),
+        ("49151123456700000", 4.91511234567e16, 1),
         ("4915112345678", 0.4915112345678, 0),
     ],
 )

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterable
 from decimal import Decimal
 from typing import Any, Final
@@ -26,9 +25,6 @@ from kcluster.tools.copy.masks.rules import CONSTANT, FieldPath, MaskRule, path_
 
 _OPAQUE_ANY: Final = frozenset({"@type", "@bytes"})
 """The fields of a Protobuf `Any` that could not be decoded."""
-
-_WHOLE_NUMBER: Final = re.compile(r"(-?\d+)(?:\.0+)?")
-"""A float or decimal like this counts as an integer, too: pandas writes an id as `12345678.0`."""
 
 
 class MaskingError(Exception):
@@ -56,7 +52,7 @@ class FieldMasker:
         self.clear: list[FieldPath] = []
         """The fields that have no rule, and are in no object with a rule."""
         self.clear_texts: list[tuple[FieldPath, str]] = []
-        """The strings and integers of the fields in `clear`."""
+        """The strings and whole numbers of the fields in `clear`."""
         self.clear_amounts: list[tuple[FieldPath, str]] = []
         """The floats and decimals of the fields in `clear`. They are compared only as a whole,
         because the digits of a fraction can contain a masked number by chance."""
@@ -86,16 +82,12 @@ class FieldMasker:
             self.clear_texts.append((path, str(value)))
         elif isinstance(value, (float, Decimal)):
             self.clear_amounts.append((path, str(value)))
-            if whole := _WHOLE_NUMBER.fullmatch(str(value)):
-                self.clear_texts.append((path, whole[1]))
+            if float(value).is_integer():  # pandas writes an id as 12345678.0.
+                self.clear_texts.append((path, str(int(value))))
 
     def note_replaced(self, value: object, rule: MaskRule) -> None:
         if isinstance(value, (str, int, float, Decimal)):
             self.replaced[str(value)] = rule
-            if isinstance(value, (float, Decimal)) and (
-                whole := _WHOLE_NUMBER.fullmatch(str(value))
-            ):
-                self.replaced[whole[1]] = rule
         elif isinstance(value, dict | list):
             for item in value.values() if isinstance(value, dict) else value:
                 self.note_replaced(item, rule)

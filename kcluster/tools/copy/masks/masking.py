@@ -21,7 +21,7 @@ from kcluster.errors import UsageError
 from kcluster.registry.client import RegistryClient, RegistryRefused
 from kcluster.registry.formats.schema import InvalidSchema
 from kcluster.registry.values import ValueDecoder
-from kcluster.tools.copy.masks.field_search import ENVELOPES, Searches
+from kcluster.tools.copy.masks.field_search import Searches
 from kcluster.tools.copy.masks.fields import FieldMasker
 from kcluster.tools.copy.masks.pseudonyms import Pseudonymizer, read_secret
 from kcluster.tools.copy.masks.records import RecordMasker, initial_searches
@@ -404,27 +404,21 @@ def _find_look_alikes(
     topic: _TopicMaskState, masker: FieldMasker
 ) -> Iterator[tuple[FieldPath, str, MaskRule]]:
     """Yield each field without a rule that has the "name" or the "value" of a masked field."""
-    envelopes = {
-        (*path, sibling)
-        for path, names in masker.clear_names
-        for payload, sibling in ENVELOPES.items()
-        if payload in names and sibling in names
-    }
+    all_fields = {(*path, name) for path, names in masker.clear_names for name in names}
     for path in masker.clear:
         rule = topic.masked_names.get(normalize_name(path[-1]))
-        if rule and path[1:] and not _is_name_in_envelope(path, envelopes):
+        if rule and path[1:] and not _is_name_in_envelope(path, all_fields):
             yield path, "name", rule
     for path, text in (*masker.clear_texts, *masker.clear_amounts):
         if (rule := masker.replaced.get(text)) and is_doubtful(text, path):
             yield path, "value", rule
 
 
-def _is_name_in_envelope(path: FieldPath, envelopes: set[FieldPath]) -> bool:
-    """Whether this is the name of a Debezium connector, or of a schema of Kafka Connect.
-    `envelopes` has the paths of the fields that identify the record's envelopes."""
+def _is_name_in_envelope(path: FieldPath, all_fields: set[FieldPath]) -> bool:
+    """Whether this is the name of a Debezium connector, or of a schema of Kafka Connect."""
     if path[-2:] == ("source", "name"):
-        return (*path[:-2], "op") in envelopes
-    return path[1] == "schema" and path[-1] == "name" and path[:2] in envelopes
+        return (*path[:-1], "connector") in all_fields
+    return path[1] == "schema" and path[-1] == "name" and (path[0], "payload") in all_fields
 
 
 def _warn_about_kept_letters(topic: _TopicMaskState, masker: FieldMasker) -> None:
