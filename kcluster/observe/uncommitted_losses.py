@@ -6,39 +6,52 @@ producer knows which responses it has received.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from typing import Final
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.core.traces import BecameFollower, BecameLeader, Truncated
-from kcluster.observe.event_traces import LogAtPowerLoss, trace_of
+from kcluster.observe.event_traces import LogAtPowerLoss, is_kind, trace_of
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.observe.topic_impact import ReportedLoss
 from kcluster.wire.bus.events import ClusterEvent
 
-REASON: Final = "a producer uses acks=1, and a new leader lacked records of the previous one"
+LACKED: Final = "a producer uses acks=1, and a new leader lacked records of the previous one"
+NOT_IN_SYNC: Final = "a producer uses acks=1, and a former leader is not in sync again"
 
 
 def find_uncommitted_losses(
-    before: ClusterSnapshot, events: Iterable[ClusterEvent], topics: Container[str]
-) -> list[ReportedLoss]:
-    """Return the possible losses in these topics. `events` have followed the state `before`."""
+    before: ClusterSnapshot,
+    after: ClusterSnapshot,
+    events: Iterable[ClusterEvent],
+    topics: Container[str],
+) -> Iterator[ReportedLoss]:
+    """Yield the possible losses in these topics. `events` lie between the two states."""
     leaders = {status.tp: {status.leader: status.leader_epoch} for status in before.partitions}
+    out_of_sync = {
+        status.tp: {replica.broker for replica in status.replicas} - set(status.isr)
+        for status in after.partitions
+    }
     by_partition: dict[TopicPartition, list[ClusterEvent]] = {}
     for event in events:
         if event.topic in topics:
             by_partition.setdefault(TopicPartition(event.topic, event.partition), []).append(event)
-    return [
-        ReportedLoss(
+    for tp, history in sorted(by_partition.items()):
+        first_leader = leaders.get(tp, {})
+        have_led = {*first_leader, *(it.process for it in history if is_kind(it, BecameLeader))}
+        if _shows_loss(history, first_leader):
+            reason = LACKED
+        elif have_led.intersection(out_of_sync.get(tp, ())):
+            reason = NOT_IN_SYNC  # It may still truncate its log.
+        else:
+            continue
+        yield ReportedLoss(
             topic=tp.topic,
             partition=tp.partition,
             is_certain=False,
-            reason=REASON,
+            reason=reason,
             prevention="acks=all",
         )
-        for tp, history in sorted(by_partition.items())
-        if _shows_loss(history, leaders.get(tp, {}))
-    ]
 
 
 def _shows_loss(history: Sequence[ClusterEvent], first_leader: dict[int, int]) -> bool:

@@ -117,17 +117,12 @@ class ImpactWatch:
             for loss in all_losses
             if loss.topic not in own_topics
         ]
+        unreported = set(acks_one_topics) - {loss.topic for loss in losses}
+        losses += find_uncommitted_losses(before.snapshot, after.snapshot, events, unreported)
         processes = [after.snapshot.coordinator.state, *(it.state for it in after.snapshot.brokers)]
         will_be_known = set(processes) <= {"running", "starting"} and not timeline.gaps
+        wait_s = OUTCOME_S if will_be_known and not all(it.is_certain for it in losses) else 0.0
         partitions = after.snapshot.partitions
-        # A former leader truncates its log some time after its start, and before it joins the ISR.
-        may_truncate = any(
-            it.topic in acks_one_topics and len(it.isr) < len(it.replicas) for it in partitions
-        )
-        is_pending = may_truncate or not all(it.is_certain for it in losses)
-        wait_s = OUTCOME_S if will_be_known and is_pending else 0.0
-        unreported = set(acks_one_topics) - {loss.topic for loss in losses}
-        losses += find_uncommitted_losses(before.snapshot, events, unreported)
         # The metadata of `before` proves nothing about the events since then. But without a running
         # process, no event can be under way either.
         is_consistent = image is before.image or timeline.partitions.agrees_with(partitions)

@@ -446,6 +446,7 @@ def test_a_power_loss_counts_with_acks_one_if_the_next_leader_has_less_than_the_
     run.decide(1_005, "orders", 2, [id for id in (1, 2, 3) if id != victim], "died")
     run.journal.by(1_010, 2, t.BecameLeader("orders", 0, 1, next_end))
     run.journal.read_log(1_020, victim, ("orders", 0), range(100))
+    run.decide(3_000, "orders", 2, [1, 2, 3])
     run.end(acks_one=["orders"])
     assert [str(loss.tp) for loss in run.impact.losses] == expected
 
@@ -461,12 +462,14 @@ def test_missing_events_could_hide_a_loss_with_acks_one(run, acks_one, verdict) 
     assert run.impact.verdict == verdict
 
 
-@pytest.mark.parametrize(("acks_one", "waited_ms"), [(["orders"], 10_000), ([], 0)])
-def test_a_former_leader_gets_time_to_truncate_records_of_acks_one(run, acks_one, waited_ms):
+@pytest.mark.parametrize(("victim", "verdict"), [(1, "incomplete"), (3, "ok")])
+def test_a_former_leader_outside_the_isr_may_still_truncate_records(run, victim, verdict) -> None:
     run.create("orders", [1, 2, 3])
     run.begin()
-    run.journal.killed(1_000, 1)
-    run.decide(1_005, "orders", 2, [2, 3], "died")
-    run.journal.ready(2_000, 1)
-    run.end(at=2_000, acks_one=acks_one)
-    assert run.now_ms == 2_000 + waited_ms
+    run.journal.killed(1_000, victim)
+    isr = [id for id in (1, 2, 3) if id != victim]
+    run.decide(1_005, "orders", isr[0], isr, "died")
+    run.journal.ready(2_000, victim)
+    run.end(at=2_000, acks_one=["orders"])
+    assert run.impact.verdict == verdict
+    assert run.now_ms == (12_000 if victim == 1 else 2_000)
