@@ -225,13 +225,18 @@ def test_the_writes_to_each_output_topic_are_held(moment: str, code: int) -> Non
 
 
 @pytest.mark.long
-def test_a_database_that_all_runs_share_needs_a_reset() -> None:
-    """The rows of another run would hide a loss."""
-    Path("rows").touch()
-    options = "-i orders=orders --state 'sort -u rows' --trial hold-one"
+def test_a_database_that_all_runs_share_needs_a_reset(
+    tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The rows of another run would hide a loss. The file lies outside the working directory,
+    because each run has its own copy of that."""
+    rows = tmp_path_factory.mktemp("database") / "rows"
+    rows.touch()
+    monkeypatch.setenv("ROWS", str(rows))
+    options = "-i orders=orders --state 'sort -u $ROWS' --trial hold-one"
     report = verdict(10, f"{options} --jobs 1", *small_program("sink", "early"))
     assert "--reset" in report["hint"]
-    assert losses(verdict(11, f"{options} --reset ': > rows'", *small_program("sink", "early")))
+    assert losses(verdict(11, f"{options} --reset ': > $ROWS'", *small_program("sink", "early")))
 
 
 @pytest.mark.long

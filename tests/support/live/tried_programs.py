@@ -1,6 +1,6 @@
 """Small programs for `kcluster test-app`, which are right or lose records.
 
-    python tried_programs.py sink early|late    stores the orders in the file `rows`
+    python tried_programs.py sink early|late    stores the orders in the file $ROWS, or `rows`
     python tried_programs.py fork early|late    writes each order to the topics `out` and `sample`
     python tried_programs.py api early|late     writes each line that it gets on PORT to a topic
     python tried_programs.py feed               sends its standard input to that program
@@ -22,7 +22,7 @@ def sink(is_early: bool) -> None:
     servers = os.environ["KAFKA_BOOTSTRAP_SERVERS"]
     with (
         Consumer(servers, "orders", group_id="sink", enable_auto_commit=False) as consumer,
-        Path("rows").open("ab", buffering=0) as rows,
+        Path(os.environ.get("ROWS", "rows")).open("ab", buffering=0) as rows,
     ):
         while True:
             if orders := consumer.poll():
