@@ -199,7 +199,8 @@ def test_a_step_whose_time_never_comes_is_named(tmp_path: Path, live_home: objec
     scenario.write_text(f'duration = "2s"\n[load]\nrate = 5\n{late}')
     result = kcluster("chaos", "run", str(scenario))
     assert result.returncode == 10 and "none was due" in result.stdout.splitlines()[-1]
-    result = kcluster("chaos", "run", str(scenario), "--duration", "1h", "--", "true")
+    options = "--duration", "1h", "--min-faults", "0"
+    result = kcluster("chaos", "run", str(scenario), *options, "--", "true")
     assert result.returncode == 0 and "not due before the end of the run: 1" in result.stderr
 
 
