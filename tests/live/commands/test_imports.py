@@ -14,9 +14,10 @@ pytestmark = pytest.mark.live
 
 PROGRAM = """if True:
     import sys
+    at_start = set(sys.modules)  # The imitation of macOS imports modules of kcluster itself.
     from kcluster.cli import main
     code = main.run(sys.argv[1:])
-    print("\\n", *sys.modules)
+    print("\\n", *sys.modules.keys() - at_start)
     sys.exit(code)"""
 
 NEVER_USED = {"asyncio", "ssl", "textual", "kcluster.core.broker", "kcluster.processes.servers"}
@@ -28,7 +29,7 @@ GROUPS = {"kcluster.client_core.group_operations", "kcluster.client_core.member"
 BUS = {"zmq", "kcluster.wire.bus"}
 
 # The limits count only the modules of kcluster, because the others depend on the releases of Python
-# and of the libraries. Each limit is about a tenth above the count, so that files can be split.
+# and of the libraries. Each limit is a little above the count, so that files can be split.
 COMMANDS = [
     ("topic ls -c {name}", 175, RECORDS | GROUPS | {"rich"}),
     ("topic ls -b {bootstrap}", 143, RECORDS | GROUPS | BUS | {"rich"}),
