@@ -85,10 +85,13 @@ class Run:
     def begin(self) -> None:
         self._watch = impact.ImpactWatch(self.connections)
 
-    def end(self, at=10_000, max_outage_ms=None, acks_one=()) -> list[str]:
+    def write_journal(self) -> None:
         journal = Journal(self._logs, first_id=1)
-        journal.append(self.journal.events)
+        journal.append([event for event in self.journal.events if event.seq >= journal.next_seq])
         journal.close()
+
+    def end(self, at=10_000, max_outage_ms=None, acks_one=()) -> list[str]:
+        self.write_journal()
         self.now_ms = at
         self.impact = self._watch.examine(["load"], max_outage_ms, acks_one)
         return [line.text for line in describe_impact(self.impact, has_own_topic=True)]
@@ -432,6 +435,14 @@ def test_a_truncation_is_a_possible_loss_only_with_acks_one(run, topic, verdict)
     [line] = run.end(acks_one=[topic])
     assert run.impact.verdict == verdict
     assert line.startswith("orders-0 may have lost acknowledged records") == (topic == "orders")
+
+
+def test_a_truncation_before_the_run_is_no_loss_of_the_run(run) -> None:
+    run.create("orders", [1, 2, 3])
+    run.journal.by(-5, 1, t.Truncated("orders", 0, 100, 70))
+    run.write_journal()
+    run.begin()
+    assert run.end(acks_one=["orders"]) == [NOTHING]
 
 
 @pytest.mark.parametrize(

@@ -68,6 +68,9 @@ def test_a_kill_is_told_from_the_signal_to_the_return(cluster: LiveCluster, topi
         )
     times = [event["monotonic_ns"] for event in kill_events]
     assert times == sorted(times)
+    for process in {event["process"] for event in kill_events}:
+        numbers = [event["seq"] for event in kill_events if event["process"] == process]
+        assert numbers == sorted(numbers)
     assert kill_events[0]["text"] == "SIGKILL sent"
     leader = kill_events[4]["process"]
     assert kill_events[3]["fields"]["leader"] == leader != victim
