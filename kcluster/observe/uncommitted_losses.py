@@ -27,10 +27,15 @@ def find_uncommitted_losses(
     topics: Container[str],
 ) -> Iterator[ReportedLoss]:
     """Yield the possible losses in these topics. `events` lie between the two states."""
-    leaders = {status.tp: {status.leader: status.leader_epoch} for status in before.partitions}
+    leaders = {
+        status.tp: {status.leader: status.leader_epoch}
+        for status in before.partitions
+        if status.topic in topics
+    }
     out_of_sync = {
         status.tp: {replica.broker for replica in status.replicas} - set(status.isr)
         for status in after.partitions
+        if status.topic in topics
     }
     by_partition: dict[TopicPartition, list[ClusterEvent]] = {}
     for event in events:
