@@ -127,7 +127,8 @@ class ImpactWatch:
         # process, no event can be under way either.
         is_consistent = image is before.image or timeline.partitions.agrees_with(partitions)
         if timeline.gaps or not is_consistent:
-            # The supervisor remembers the losses of committed records. Only events show the others.
+            # The supervisor remembers which committed records were lost. A loss of uncommitted
+            # records, which acks=1 allows, appears only in the journal.
             are_known = not acks_one_topics
             impact = TopicImpact(losses=losses, unknown=MISSING_EVENTS, are_losses_known=are_known)
             return impact, 0.0 if timeline.gaps else max(wait_s, SETTLE_S)

@@ -207,7 +207,7 @@ class ProducersFenced(msgspec.Struct, frozen=True, tag=True):
 
     end_producer_id: int
     restored_ms: int = -1
-    """The time of the restore by the cluster's clock; -1 before release 0.8.0."""
+    """The time of the restore, by the cluster's clock. Releases before 0.8.0 did not store it."""
 
 
 class ClockAdvanced(msgspec.Struct, frozen=True, tag=True):

@@ -57,7 +57,7 @@ ROUTINE_TYPES = frozenset({"segment", "retention", "compaction"})
 class ClusterEvent(msgspec.Struct, frozen=True, omit_defaults=True):
     seq: int
     """Rises by one with each event of a cluster. A gap means that events are missing. Events of
-    different processes can arrive in another order than they happened in: see `monotonic_ns`."""
+    different processes can arrive out of order, so sort them by `monotonic_ns`."""
     at_ms: int
     """Wall clock time in the process where the event happened."""
     monotonic_ns: int

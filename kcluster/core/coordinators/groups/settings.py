@@ -34,8 +34,8 @@ class GroupSettings(msgspec.Struct, frozen=True, kw_only=True):
     retention_ms: int = 604_800_000
     """How long offsets are kept that no member uses."""
     restored_ms: int = -1
-    """When a snapshot was last restored. The retention time of offsets begins again then, because
-    an old snapshot would otherwise lose them minutes after its restore."""
+    """The time of the last restore of a snapshot. The retention time of offsets begins again then.
+    Otherwise the offsets in an old snapshot would expire minutes after the restore."""
 
     streams_of: Callable[[str], StreamsSettings] = lambda group_id: StreamsSettings()
 
