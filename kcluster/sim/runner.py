@@ -30,7 +30,11 @@ from kcluster.sim.worker import READY
 SELF_LIMIT = 2
 """A worker terminates itself after `limit_s` times this much CPU time, in case its starter does
 not."""
+SELF_LIMIT_MAX_S = 10**8
+"""The limit of a worker is at most three years, because `signal.setitimer` refuses huge times."""
 START_S = 120.0
+WAIT_MAX_S = 3600.0
+"""The pool divides a longer wait, because poll(2) takes a timeout of at most 24 days."""
 TRACEBACK_S = 2.0
 READ_BYTES = 1 << 16
 
@@ -47,7 +51,7 @@ class WorkerPool:
         simulation. `command` starts a worker, in place of the default command."""
         self.jobs = jobs
         self.limit_s = limit_s
-        cpu_limit_s = str(SELF_LIMIT * limit_s)
+        cpu_limit_s = str(min(SELF_LIMIT * limit_s, SELF_LIMIT_MAX_S))
         self._command = command or interpreter.python_command("kcluster.sim.worker", cpu_limit_s)
         self._workers: list[_WorkerProcess] = []
 
@@ -79,7 +83,7 @@ class WorkerPool:
                 continue
             if not busy:
                 return
-            timeout_s = min(map(self._time_left_s, busy))
+            timeout_s = min(WAIT_MAX_S, *map(self._time_left_s, busy))
             readable = connection.wait([worker.fd for worker in self._workers], timeout_s)
             for worker in [worker for worker in self._workers if worker.fd in readable]:
                 trial = worker.trial

@@ -91,6 +91,13 @@ def test_a_worker_has_the_same_outcomes_as_this_process():
     assert outcomes == {trial: run(trial) for trial in trials}
 
 
+@pytest.mark.extended
+def test_a_time_limit_of_centuries_changes_no_outcome():
+    trial = SimTrial(17, fault_ms=500)
+    with WorkerPool(1, 100_000 * 86_400) as workers:
+        assert dict(workers.run([trial])) == {trial: run(trial)}
+
+
 STARTER = """
 import subprocess, sys
 worker = subprocess.Popen(
