@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.commands import python_path_with
 from tests.support.live.readme import Reader
 from tests.support.pages import ROOT
 
@@ -16,7 +17,8 @@ pytestmark = [pytest.mark.live, pytest.mark.timeout(240)]
 
 @pytest.fixture
 def reader(tmp_path: Path) -> Iterator[Reader]:
-    reader = Reader(home=tmp_path, path=os.environ["PATH"], variables={"PYTHONPATH": str(ROOT)})
+    variables = {"PYTHONPATH": python_path_with(ROOT)}
+    reader = Reader(home=tmp_path, path=os.environ["PATH"], variables=variables)
     yield reader
     reader.stop_clusters()
 

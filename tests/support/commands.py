@@ -48,3 +48,11 @@ def kcluster(*words: str, timeout_s: float = COMMAND_S) -> subprocess.CompletedP
 def program() -> list[str]:
     """Return the words that stand in for `kcluster` while this process lives."""
     return [*python(), "-m", COMMAND_LINE]
+
+
+def python_path_with(directory: Path) -> str:
+    """Return the PYTHONPATH of the tests with this directory in front.
+
+    The imitation of macOS is on that path. A cluster without the imitation reserves its ports in
+    another way than the clusters of other tests, and could take the same ones."""
+    return os.pathsep.join(filter(None, [str(directory), os.environ.get("PYTHONPATH")]))

@@ -18,7 +18,8 @@ import pytest
 
 import kcluster as package
 from kcluster.supervisor_client.find import connect
-from tests.support.commands import COMMAND_S, kcluster
+from kcluster.world import platform
+from tests.support.commands import COMMAND_S, kcluster, python_path_with
 from tests.support.live.command_line import ok
 from tests.support.waiting import wait_until
 
@@ -44,7 +45,7 @@ def up(site: Path, live_home: Path) -> Iterator[Callable[..., None]]:
         words = ["up", "-d", *CLUSTER, "-n", "1", "--any-port", *options]
         subprocess.run(
             [sys.executable, "-Pm", "kcluster.cli.main", *words],
-            env={**os.environ, "PYTHONPATH": str(site)},
+            env={**os.environ, "PYTHONPATH": python_path_with(site)},
             capture_output=True,
             timeout=COMMAND_S,
             check=True,
@@ -98,6 +99,7 @@ def test_a_cluster_goes_on_with_its_code_and_names_the_packages_that_have_change
 
 
 @pytest.mark.extended
+@pytest.mark.skipif(not platform.IS_LINUX, reason="elsewhere the servers end with the zygote")
 def test_a_broker_in_a_new_interpreter_gets_the_code_of_the_cluster(
     up: Callable[..., None], site: Path
 ) -> None:
