@@ -232,7 +232,8 @@ def test_kafkas_names_have_their_effect(cluster: Cluster) -> None:
         assert repr(producer.wait(delivery)) == "<Delivery to orders-0: offset 2>"
         ids = {one.client_id for connections in cluster.clients().values() for one in connections}
         assert "shop" in ids
-    [segment] = cluster.directory.glob("**/orders-0/*.log")
+    # Other brokers may not have removed the replicas of an earlier test's topic yet.
+    [segment] = cluster.directory.glob(f"broker-{orders.partition(0).leader}/orders-0/*.log")
     header = read_header(segment.read_bytes())
     assert (header.compression, header.record_count) == (Compression.GZIP, 1)
 
