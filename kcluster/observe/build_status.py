@@ -70,6 +70,8 @@ READINGS_MAX = 3
 while processes change their states."""
 READING_PAUSE_S = 0.01
 """The pause between these readings, which gives them different times."""
+UNDECIDED_S = 1.0
+"""How long a snapshot waits for a transaction coordinator that is moving to another broker."""
 
 
 class BrokerReport(msgspec.Struct, eq=False):
@@ -117,8 +119,21 @@ def list_notices(reports: dict[int, BrokerReport]) -> list[str]:
 
 def request_snapshot(control: ControlClient, bus: BusClient) -> ClusterSnapshot:
     """Query all processes. Raises UsageError when the supervisor does not respond."""
+    deadline = clock.monotonic() + UNDECIDED_S
+    while True:
+        partitions = PartitionStatusCache()
+        snapshot = _take_readings(control, bus, partitions)
+        # While a transaction coordinator moves, a cluster with a hanging transaction looks healthy.
+        is_doubtful = snapshot.is_healthy and partitions.hanging.is_undecided
+        if not is_doubtful or clock.monotonic() >= deadline:
+            return snapshot
+        time.sleep(READING_PAUSE_S)
+
+
+def _take_readings(
+    control: ControlClient, bus: BusClient, partitions: PartitionStatusCache
+) -> ClusterSnapshot:
     description, image = _request_processes_and_image(control, bus)
-    partitions = PartitionStatusCache()
     for _ in range(READINGS_MAX):
         asked = _process_states(description)
         reports = request_broker_reports(bus, asked)

@@ -24,6 +24,8 @@ class HangingTransactions:
         """The first offsets of the hanging transactions of each partition that has any."""
         self.needs_reading = False
         """Whether another reading may show that more transactions hang."""
+        self.is_undecided = False
+        """Whether a transaction is open, and a missing or loading coordinator could have it."""
         self._suspected_ms: dict[LoggedTransaction, int] = {}
         """For each transaction, the time at which step 2 was complete."""
 
@@ -34,6 +36,7 @@ class HangingTransactions:
         self.offsets = {}
         self.needs_reading = False
         coordinators = _reports_of_coordinators(image, reports)
+        self.is_undecided = coordinators is None and any(it.in_logs for it in reports.values())
         if coordinators is None:
             return
         covered = {pair for report in coordinators for pair in report.covered}

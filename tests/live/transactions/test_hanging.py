@@ -10,10 +10,14 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 from kcluster.errors import EXIT_UNHEALTHY
+from kcluster.observe import build_status
+from kcluster.supervisor_client.control import BusClient
+from kcluster.supervisor_client.find import connect
 from tests.support.advice.run import SweptCluster, new_cluster
 from tests.support.commands import kcluster
 from tests.support.live.terminals import Terminal, terminal
@@ -68,6 +72,29 @@ def lose_markers(cluster: SweptCluster, consumer: Consumer) -> None:
     run(cluster, "kill-broker --all --power-loss")
     for path, size in synced_sizes.items():  # The power loss keeps a random part of the markers.
         os.truncate(path, size)
+
+
+def test_a_loading_coordinator_does_not_hide_a_hanging_transaction(monkeypatch) -> None:
+    request_reports = build_status.request_broker_reports
+
+    def report_loading_once(*arguments):
+        monkeypatch.setattr(build_status, "request_broker_reports", request_reports)
+        reports = request_reports(*arguments)
+        for report in reports.values():
+            if report.transaction_report:
+                loading = msgspec.structs.replace(report.transaction_report, complete_shards={})
+                report.transaction_report = loading
+        return reports
+
+    with new_cluster("-X", "log.flush.interval.messages=1") as cluster:
+        config = cluster.clients.config | {"group.id": "reader", "enable.auto.commit": False}
+        with contextlib.closing(Consumer(config)) as consumer:
+            lose_markers(cluster, consumer)
+        cluster.run("repair", "-c", cluster.name)
+        monkeypatch.setattr(build_status, "request_broker_reports", report_loading_once)
+        with connect(cluster.name) as control, BusClient() as bus:
+            snapshot = build_status.request_snapshot(control, bus)
+    assert any(partition.hanging_offsets for partition in snapshot.partitions)
 
 
 def test_the_printed_steps_free_the_consumers(terminal: Callable[..., Terminal]) -> None:
