@@ -198,7 +198,7 @@ def test_the_fields_of_an_envelope_are_no_look_alikes(read: Read) -> None:
     assert warning.text.startswith("value.after.boss.name has no rule")
 
 
-def test_an_envelope_of_debezium_is_known_by_its_connector(read: Read) -> None:
+def test_an_envelope_of_debezium_is_known_by_its_connector_and_op(read: Read) -> None:
     event = {"op": "c", "source": {"connector": "mysql", "name": "shop"}, "after": {"name": "Ann"}}
     assert mask_warnings(read('[t]\nvalue.after.name = "name"\nvalue.op = "keep"'), event) == []
     truncation = {"op": "t", "source": event["source"]}
@@ -206,12 +206,16 @@ def test_an_envelope_of_debezium_is_known_by_its_connector(read: Read) -> None:
     transfer = {"op": "transfer", "after": 50, "source": {"name": "Bob"}, "target": {"name": "Ann"}}
     [warning] = mask_warnings(read('[t]\nvalue.target.name = "name"'), transfer)
     assert warning.text.startswith("value.source.name has no rule")
+    lead = {"source": {"connector": "crm", "name": "Bob"}, "target": {"name": "Ann"}}
+    [warning] = mask_warnings(read('[t]\nvalue.target.name = "name"'), lead)
+    assert warning.text.startswith("value.source.name has no rule")
 
 
 @pytest.mark.parametrize(
     ("phone", "other", "count"),
     [
         ("4915112345678", 4915112345678.0, 1),
+        (4915112345678.0, "4915112345678", 1),
         ("49151123456700000", 4.91511234567e16, 1),
         ("4915112345678", 0.4915112345678, 0),
     ],

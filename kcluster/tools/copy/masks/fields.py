@@ -82,12 +82,14 @@ class FieldMasker:
             self.clear_texts.append((path, str(value)))
         elif isinstance(value, (float, Decimal)):
             self.clear_amounts.append((path, str(value)))
-            if float(value).is_integer():  # pandas writes an id as 12345678.0.
-                self.clear_texts.append((path, str(int(value))))
+            if digits := _digits_if_whole(value):
+                self.clear_texts.append((path, digits))
 
     def note_replaced(self, value: object, rule: MaskRule) -> None:
         if isinstance(value, (str, int, float, Decimal)):
             self.replaced[str(value)] = rule
+            if digits := _digits_if_whole(value):
+                self.replaced[digits] = rule
         elif isinstance(value, dict | list):
             for item in value.values() if isinstance(value, dict) else value:
                 self.note_replaced(item, rule)
@@ -216,6 +218,14 @@ class FieldMasker:
         if self._lists_fields and not (keep and keep.path[1:]):
             self.note_unmasked(path, value)
         return value
+
+
+def _digits_if_whole(value: object) -> str:
+    """Return a float or decimal without a fraction as the text of an integer, and "" for any other
+    value. Such a number can be an id: pandas writes 12345678 as 12345678.0."""
+    if isinstance(value, (float, Decimal)) and float(value).is_integer():
+        return str(int(value))
+    return ""
 
 
 def _refuse_opaque_any(searches: Searches, path: FieldPath) -> None:

@@ -417,7 +417,7 @@ def _find_look_alikes(
 def _is_name_in_envelope(path: FieldPath, all_fields: set[FieldPath]) -> bool:
     """Whether this is the name of a Debezium connector, or of a schema of Kafka Connect."""
     if path[-2:] == ("source", "name"):
-        return (*path[:-1], "connector") in all_fields
+        return {(*path[:-1], "connector"), (*path[:-2], "op")} <= all_fields
     return path[1] == "schema" and path[-1] == "name" and (path[0], "payload") in all_fields
 
 
