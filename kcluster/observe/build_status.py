@@ -70,8 +70,9 @@ READINGS_MAX = 3
 while processes change their states."""
 READING_PAUSE_S = 0.01
 """The pause between these readings, which gives them different times."""
-UNDECIDED_S = 1.0
-"""How long a snapshot waits for a transaction coordinator that is moving to another broker."""
+UNDECIDED_TRIES = 5
+UNDECIDED_PAUSE_S = 0.2
+"""A snapshot is taken this often, with this pause, while a transaction coordinator is moving."""
 
 
 class BrokerReport(msgspec.Struct, eq=False):
@@ -119,15 +120,14 @@ def list_notices(reports: dict[int, BrokerReport]) -> list[str]:
 
 def request_snapshot(control: ControlClient, bus: BusClient) -> ClusterSnapshot:
     """Query all processes. Raises UsageError when the supervisor does not respond."""
-    deadline = clock.monotonic() + UNDECIDED_S
-    while True:
+    for _ in range(UNDECIDED_TRIES):
         partitions = PartitionStatusCache()
         snapshot = _take_readings(control, bus, partitions)
         # While a transaction coordinator moves, a cluster with a hanging transaction looks healthy.
-        is_doubtful = snapshot.is_healthy and partitions.hanging.is_undecided
-        if not is_doubtful or clock.monotonic() >= deadline:
-            return snapshot
-        time.sleep(READING_PAUSE_S)
+        if not (snapshot.is_healthy and partitions.hanging.is_undecided):
+            break
+        time.sleep(UNDECIDED_PAUSE_S)
+    return snapshot
 
 
 def _take_readings(
