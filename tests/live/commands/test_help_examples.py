@@ -447,7 +447,10 @@ def test_run(shell: Shell) -> None:
 
 
 @pytest.mark.extended
+@pytest.mark.timeout(900)
 def test_test_app(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    # Each example starts a cluster for each of its runs, while other tests share the processors.
+    shell.command_s = 300
     shell.write("orders.jsonl", "".join(f'{{"id": {number}}}\n' for number in range(20)))
     shell.write("app.py", "from tests.support.live.example_app import copy\ncopy()\n")
     shell.write_program("bin/java", f"exec python {example_app.__file__} copy")

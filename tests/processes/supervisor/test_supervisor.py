@@ -340,12 +340,16 @@ def test_the_files_of_a_killed_ephemeral_cluster_are_deleted_at_the_next_start(t
     assert not left.exists()
 
 
+RECOVERY_TIMEOUT_MS = 4000
+"""It is shorter than the toy's log recovery, and a busy machine starts the toy within it."""
+
+
 @pytest.mark.extended
 def test_a_start_waits_beyond_its_timeout_while_log_recovery_makes_progress(
     toys: Toys, home: Path
 ) -> None:
     misbehave(home, 1, "recovers")
-    cluster = toys(brokers=1, timeout_ms=500).wait_up()
+    cluster = toys(brokers=1, timeout_ms=RECOVERY_TIMEOUT_MS).wait_up()
     progress_lines = [line for line in cluster.lines if isinstance(line, c.Progress)]
     shares = [
         (progress.done_bytes, progress.total_bytes)
@@ -356,7 +360,7 @@ def test_a_start_waits_beyond_its_timeout_while_log_recovery_makes_progress(
     recoveries: list[c.BrokerRecoveryProgress] = []
     with cluster.control() as control:
         control.on_working = lambda working: recoveries.extend(working.recoveries)
-        control.run_command(c.Restart([1], timeout_ms=500))
+        control.run_command(c.Restart([1], timeout_ms=RECOVERY_TIMEOUT_MS))
     assert {(progress.id, progress.total_bytes) for progress in recoveries} == {(1, 10)}
     assert cluster.states()[1] == "running"
 
@@ -364,9 +368,9 @@ def test_a_start_waits_beyond_its_timeout_while_log_recovery_makes_progress(
 @pytest.mark.extended
 def test_a_start_fails_when_log_recovery_makes_no_progress(toys: Toys, home: Path) -> None:
     misbehave(home, 1, "stalls")
-    refused = toys(brokers=1, timeout_ms=2000).read()
+    refused = toys(brokers=1, timeout_ms=RECOVERY_TIMEOUT_MS).read()
     assert isinstance(refused, c.Refused)
-    assert "it had recovered 20 % of its logs, and made no progress for 2.0 s" in refused.why
+    assert "it had recovered 20 % of its logs, and made no progress for 4.0 s" in refused.why
 
 
 def test_an_error_of_the_operating_system_at_the_start_is_reported(

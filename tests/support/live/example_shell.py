@@ -37,6 +37,8 @@ class Shell:
 
     def __init__(self, home: Path) -> None:
         self.home = home
+        self.command_s = COMMAND_S
+        """How long `run` and `example` wait for the end of a line."""
         self._processes: list[subprocess.Popen[bytes]] = []
 
     def write(self, name: str, text: str) -> None:
@@ -51,7 +53,7 @@ class Shell:
     def run(self, line: str, prints: str = "", exit_code: int = 0) -> str:
         """Run a line to its end, and return what it has printed."""
         with tempfile.TemporaryFile() as output:
-            code = self._start(line, stdout=output).wait(COMMAND_S)
+            code = self._start(line, stdout=output).wait(self.command_s)
             text = _text_of(output.fileno())
         is_as_expected = code == exit_code and re.search(prints, text)
         assert is_as_expected, f"{line}\nexit code {code}\n{text}"

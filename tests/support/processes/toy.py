@@ -8,7 +8,7 @@ exit 3     exits with this code at its start
 deaf       ignores Stop
 slow       is never ready
 refuse     fails at its start with an error message
-recovers   recovers logs for a second
+recovers   recovers logs for five seconds
 stalls     begins to recover logs and makes no progress
 failing    reports once that one of its logs has failed
 doomed     renames the file to `doomed`, and exits when that is deleted
@@ -43,7 +43,7 @@ class ToyCore:
             raise UsageError("the toy does not want to")
         if self.manner in ("recovers", "stalls"):
             for done in range(1, 11 if self.manner == "recovers" else 3):
-                time.sleep(0.1)
+                time.sleep(0.5)
                 told = bus.Recovering(self.arguments.id, self.arguments.incarnation, done, 10)
                 self.runtime.send_to_supervisor(told)
         if self.manner == "failing":
