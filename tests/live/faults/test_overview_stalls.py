@@ -7,6 +7,7 @@ reading before, during and after an outage.
 from __future__ import annotations
 
 import contextlib
+import itertools
 import re
 import threading
 import time
@@ -75,6 +76,16 @@ class Witness:
             for times_s in self._acknowledged_s
         ]
 
+    def longest_waits_s(self, begin_s: float, end_s: float) -> list[float]:
+        """Return the longest wait that each partition had reached in this period. A wait that ends
+        within the period is longer than the waits at its beginning and at its end."""
+        longest_s = []
+        for times_s, waited_s in zip(self._acknowledged_s, self.waits_s(begin_s), strict=True):
+            within_s = [then_s for then_s in times_s if begin_s < then_s <= end_s]
+            gaps = itertools.pairwise([begin_s - waited_s, *within_s, end_s])
+            longest_s.append(max(next_s - last_s for last_s, next_s in gaps))
+        return longest_s
+
     def is_served(self) -> bool:
         return max(self.waits_s(time.monotonic())) < READING_S
 
@@ -126,7 +137,8 @@ def contradict(reading: Reading, witness: Witness) -> str:
     later_s = witness.waits_s(reading.after_s)
     both_s = list(zip(earlier_s, later_s, strict=True))
     certain_s = [min(waits_s) for waits_s in both_s if min(waits_s) >= STALL_S]
-    possible_s = [max(waits_s) for waits_s in both_s if max(waits_s) >= STALL_S - TOLERANCE_S]
+    peaks_s = witness.longest_waits_s(reading.before_s - TOLERANCE_S, reading.after_s)
+    possible_s = [peak_s for peak_s in peaks_s if peak_s >= STALL_S - TOLERANCE_S]
     measured = f"the producer has waited for {[round(wait_s, 1) for wait_s in later_s]} s"
     stall = reading.stall
     if stall is None:
@@ -138,7 +150,7 @@ def contradict(reading: Reading, witness: Witness) -> str:
         and longest_s <= max(possible_s) + TOLERANCE_S
         and shortest_s <= min(certain_s, default=shortest_s) + 2 * TOLERANCE_S
         and longest_s >= max(certain_s, default=0) - STALL_S
-        and any(abs(shortest_s - wait_s) <= TOLERANCE_S for wait_s in (*earlier_s, *later_s))
+        and any(abs(shortest_s - wait_s) <= TOLERANCE_S for wait_s in (*earlier_s, *peaks_s))
     )
     return "" if agrees else f'it shows "{stall[0]}", but {measured}'
 
