@@ -67,7 +67,12 @@ from kcluster.cluster.waiting import WAIT_S
 from kcluster.config.values import stringify_configs
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import ArgumentError, NotFound
-from kcluster.observe.clients import client_requests, connected_clients, producer_connections
+from kcluster.observe.clients import (
+    client_requests,
+    connected_clients,
+    poll_connections,
+    producer_connections,
+)
 from kcluster.observe.diagnosis.problems import ENDED
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.datadir import certificates
@@ -82,7 +87,7 @@ from kcluster.supervisor_client.find import running_cluster
 from kcluster.wire.acl import Permission
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
-from kcluster.wire.bus.monitoring import ClientConnection, ClientRequests
+from kcluster.wire.bus.monitoring import ClientConnection, ClientRequests, Connections
 from kcluster.wire.security import Security
 
 if TYPE_CHECKING:
@@ -488,7 +493,7 @@ class Cluster:
 
         The result includes the last 200 closed connections of each running broker. Each key has the
         broker's id, and the `number` and `first_write_ms` of the connection."""
-        return producer_connections(self._local.control, self._local.bus_client)
+        return producer_connections(self._poll_connections())
 
     def events(self) -> list[ClusterEvent]:
         """Return all events of the cluster, as `kcluster events -o jsonl` has them."""
@@ -988,6 +993,10 @@ class Cluster:
     def _own_admin(self) -> Admin:
         """The admin client that the methods of this object use in this thread."""
         return self._connection.admin
+
+    def _poll_connections(self) -> dict[int, Connections]:
+        """Return what each running broker knows about its clients, by broker id."""
+        return poll_connections(self._local.control, self._local.bus_client)
 
     def _client_requests(self) -> ClientRequests:
         """Return the requests of TCP clients that the running brokers have refused for good, and

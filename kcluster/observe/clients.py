@@ -9,7 +9,7 @@ from kcluster.wire.bus import monitoring
 from kcluster.wire.security import ANONYMOUS
 
 POLL_TIMEOUT_MS: Final = 1_000
-"""How long `producer_connections` and `client_requests` wait for a broker."""
+"""How long `poll_connections` and `client_requests` wait for a broker."""
 
 
 class ClientRow(NamedTuple):
@@ -49,17 +49,26 @@ def connected_clients(
     return connections
 
 
+def poll_connections(control: ControlClient, bus: BusClient) -> dict[int, monitoring.Connections]:
+    """Return what each running broker knows about its clients, by broker id. A broker that does not
+    respond in time is left out."""
+    running = running_brokers(control.process_states())
+    by_broker = {}
+    responses = bus.request_all(running, monitoring.DescribeConnections, POLL_TIMEOUT_MS)
+    for id, (response, _) in responses.items():
+        assert isinstance(response, monitoring.Connections)
+        by_broker[id] = response
+    return by_broker
+
+
 def producer_connections(
-    control: ControlClient, bus: BusClient
+    by_broker: dict[int, monitoring.Connections],
 ) -> dict[tuple[int, int, int], monitoring.ClientConnection]:
     """Return the TCP connections that have sent records to a running broker, including recently
     closed ones. The keys are the broker's id, and the `number` and `first_write_ms` of the
     connection."""
-    running = running_brokers(control.process_states())
     connections: dict[tuple[int, int, int], monitoring.ClientConnection] = {}
-    responses = bus.request_all(running, monitoring.DescribeConnections, POLL_TIMEOUT_MS)
-    for id, (response, _) in responses.items():
-        assert isinstance(response, monitoring.Connections)
+    for id, response in by_broker.items():
         writers = (conn for conn in response.connections + response.closed if conn.writes_to)
         connections |= {(id, conn.number, conn.first_write_ms): conn for conn in writers}
     return connections

@@ -67,9 +67,9 @@ def run(
     ends when the program does. The verdict says first how many faults were triggered until then.
     Its counts are those of the load. It also names the acknowledged records that the cluster has
     lost in any other topic; kcluster test-app judges what a program does with its records. Here,
-    the program gets warnings, such as for acks=1. These, and the search for losses with acks=1,
-    cover producers that use TCP and begin to write during the run, and the keys of about the first
-    50,000 records of each topic. JSON has them as program_warnings.
+    the program gets warnings, such as for acks=1. These cover producers that use TCP and begin to
+    write during the run, and the keys of about the first 50,000 records of each topic. JSON has
+    them as program_warnings.
 
     Nothing may reset the cluster during the run, or replace it with another one. So the program
     cannot use kcluster run, and the only fixture for pytest is `kcluster_session`. Other tests

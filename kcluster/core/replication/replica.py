@@ -73,6 +73,8 @@ class Replica(msgspec.Struct, eq=False):
     kept_notice: traces.Warned | None = None
     """The notice in the broker's status which says that this replica has kept committed records;
     None when there is none."""
+    acks_one_ms: int | None = None
+    """When this replica has last appended a batch with acks=1, as the leader."""
 
     def __repr__(self) -> str:
         return f"Replica({self.tp})"

@@ -259,6 +259,9 @@ class Connections(msgspec.Struct, frozen=True, tag=True):
     connections: list[ClientConnection]
     closed: list[ClientConnection] = []
     """The last connections that have ended after a Produce request."""
+    acks_one_ms: dict[str, int] = {}
+    """For each topic, when the broker has last appended a batch with acks=1, also for a client on
+    ZeroMQ. The times are those of the monotonic clock."""
 
 
 class DescribeRequests(msgspec.Struct, frozen=True, tag=True):

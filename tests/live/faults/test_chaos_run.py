@@ -71,17 +71,32 @@ while len(leaders - {-1}) < 2:
     leaders |= {partition.leader for partition in partitions.values()}
 producer.flush(30)
 """
+WRITES_OVER_ZEROMQ = """
+import os, sys
+from kcluster.client import Admin, Producer
+cluster = os.environ["KCLUSTER_CLUSTER"]
+with Producer(cluster=cluster, acks=sys.argv[1]) as producer, Admin(cluster=cluster) as admin:
+    producer.send("theirs", "x")
+    producer.flush()
+    leaders = set()
+    while len(leaders - {-1}) < 2:
+        producer.send("theirs", "x")
+        producer.poll(20)
+        [topic] = admin.topics(["theirs"])
+        leaders |= {partition.leader for partition in topic.partitions}
+"""
 
 
 @pytest.mark.extended
 @pytest.mark.parametrize(("acks", "exit_code"), [("1", 10), ("all", 0)])
+@pytest.mark.parametrize("code", [WRITES_UNTIL_ELECTION, WRITES_OVER_ZEROMQ], ids=["tcp", "zeromq"])
 def test_records_that_a_program_loses_with_acks_one_do_not_pass(
-    tmp_path: Path, live_home: object, acks: str, exit_code: int
+    tmp_path: Path, live_home: object, code: str, acks: str, exit_code: int
 ) -> None:
     scenario = tmp_path / "ahead.toml"
     step = "kill-broker --leader-of theirs-0 --pause-followers"
     scenario.write_text(f'[[steps]]\nat = "3s"\nevery = "3s"\nrun = "{step}"')
-    program = [sys.executable, "-c", WRITES_UNTIL_ELECTION, acks]
+    program = [sys.executable, "-c", code, acks]
     result = kcluster("chaos", "run", str(scenario), "--", *program)
     assert result.returncode == exit_code, result.stdout + result.stderr
     assert ("theirs-0 may have lost acknowledged records" in result.stdout) == (acks == "1")

@@ -223,6 +223,8 @@ def _append_batch(
     if not appended.is_duplicate:
         pending_work = delayed.broker.pending_work
         pending_work.on_leader_append(replica, appended.base_offset, end_offset, records)
+    if acks == 1:
+        replica.acks_one_ms = turn.now_ms
     if acks == ALL and end_offset > replica.log.high_watermark:
         leader.waiting_for_commit.add(end_offset, delayed, index)
         delayed.waiting[index] = appended

@@ -4,7 +4,7 @@
         ...                                  # the program runs
     find_hazards(cluster, watch)
 
-Only clients on TCP are checked, so kcluster's own load and commands cause no hazard.
+Only clients on TCP are checked for hazards, so kcluster's own load and commands cause none.
 """
 
 from __future__ import annotations
@@ -23,9 +23,10 @@ from kcluster.client_core.operations import EARLIEST
 from kcluster.client_core.results import SHARE
 from kcluster.core.traces import PartitionsAdded, TopicDeleted
 from kcluster.errors import KclusterError
-from kcluster.observe.clients import client_text
+from kcluster.observe.clients import client_text, producer_connections
 from kcluster.observe.event_traces import PowerLost, is_kind
 from kcluster.observe.leaderships import is_unsafe_election
+from kcluster.observe.topic_impact import is_users_topic
 from kcluster.wire.records.batches import read_records
 
 if TYPE_CHECKING:
@@ -72,6 +73,7 @@ class ProducerConnectionWatcher:
         self.connections: dict[tuple[int, int, int], ClientConnection] = {}
         """The producers' connections, by broker id, connection number, and time of the first
         record."""
+        self._acks_one_topics: set[str] = set()
         self.ends: dict[TopicPartition, int] = {}
         self.commits: set[Hazard] = set()
         with contextlib.suppress(KclusterError):
@@ -91,16 +93,28 @@ class ProducerConnectionWatcher:
         self._thread.join()
 
     def topics_with_acks_one(self) -> set[str]:
-        writers = (connection for connection in self.connections.values() if connection.acks == 1)
-        return {topic for connection in writers for topic in connection.writes_to}
+        """Return the user's topics that any client, on TCP or ZeroMQ, has written to with acks=1
+        since this object was created."""
+        self._ask_brokers()
+        return set(self._acks_one_topics)
 
     def _poll(self) -> None:
         while not self._is_over.wait(POLL_S):
-            with contextlib.suppress(KclusterError):
-                for key, connection in self._cluster.producer_connections().items():
-                    has_room = key in self.connections or len(self.connections) < CONNECTIONS_MAX
-                    if has_room and connection.first_write_ms >= self.since_ms:
-                        self.connections[key] = connection
+            self._ask_brokers()
+
+    def _ask_brokers(self) -> None:
+        try:
+            by_broker = self._cluster._poll_connections()
+        except KclusterError:
+            return
+        for response in by_broker.values():
+            for topic, at_ms in response.acks_one_ms.items():
+                if at_ms >= self.since_ms and is_users_topic(topic):
+                    self._acks_one_topics.add(topic)
+        for key, connection in producer_connections(by_broker).items():
+            has_room = key in self.connections or len(self.connections) < CONNECTIONS_MAX
+            if has_room and connection.first_write_ms >= self.since_ms:
+                self.connections[key] = connection
 
 
 def find_hazards(cluster: Cluster, watch: ProducerConnectionWatcher | None = None) -> list[Hazard]:
