@@ -150,7 +150,7 @@ def contradict(reading: Reading, witness: Witness) -> str:
         and longest_s <= max(possible_s) + TOLERANCE_S
         and shortest_s <= min(certain_s, default=shortest_s) + 2 * TOLERANCE_S
         and longest_s >= max(certain_s, default=0) - STALL_S
-        and any(abs(shortest_s - wait_s) <= TOLERANCE_S for wait_s in (*earlier_s, *peaks_s))
+        and any(abs(shortest_s - wait_s) <= TOLERANCE_S for wait_s in earlier_s + later_s + peaks_s)
     )
     return "" if agrees else f'it shows "{stall[0]}", but {measured}'
 
