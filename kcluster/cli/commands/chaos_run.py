@@ -67,9 +67,9 @@ def run(
     ends when the program does. The verdict says first how many faults were triggered until then.
     Its counts are those of the load. It also names the acknowledged records that the cluster has
     lost in any other topic; kcluster test-app judges what a program does with its records. Here,
-    the program gets warnings, such as for acks=1. These cover producers that use TCP and begin to
-    write during the run, and the keys of about the first 50,000 records of each topic. JSON has
-    them as program_warnings.
+    the program gets warnings, such as for acks=1. These cover producers that connect to a TCP
+    address and begin to write during the run, and the keys of about the first 50,000 records of
+    each topic. JSON has them as program_warnings. --acks applies only to the load.
 
     Nothing may reset the cluster during the run, or replace it with another one. So the program
     cannot use kcluster run, and the only fixture for pytest is `kcluster_session`. Other tests
@@ -88,12 +88,12 @@ def run(
     step counts from the fencing of the broker.
 
     The exit code is 11 if a guarantee is violated, an outage is longer than --max-outage, or an
-    acknowledged record is missing in the load's topic or in one of yours, also where Kafka allows
-    that. Otherwise it is that of the program, or 10 if that is 0 and not everything could be
-    checked, records that it wrote with acks=1 may be lost, fewer than --min-faults were triggered,
-    a step names what does not exist, or all steps that ran have failed. The verdict always names
-    the exit code of the program. With -o json, junit or html, the output of the program goes to
-    standard error.
+    acknowledged record is certainly missing in the load's topic or in one of yours, also where
+    Kafka allows that. Otherwise it is that of the program, or 10 if that is 0 and not everything
+    could be checked, records that any client wrote with acks=1 may be lost, fewer than --min-faults
+    were triggered, a step names what does not exist, or all steps that ran have failed. The verdict
+    always names the exit code of the program. With -o json, junit or html, the output of the
+    program goes to standard error.
 
     \b
     kcluster chaos run kill-leader

@@ -96,7 +96,7 @@ class ProducerConnectionWatcher:
         """Return the user's topics that any client, on TCP or ZeroMQ, has written to with acks=1
         since this object was created."""
         self._ask_brokers()
-        return set(self._acks_one_topics)
+        return set(filter(is_users_topic, self._acks_one_topics.copy()))
 
     def _poll(self) -> None:
         while not self._is_over.wait(POLL_S):
@@ -109,12 +109,15 @@ class ProducerConnectionWatcher:
             return
         for response in by_broker.values():
             for topic, at_ms in response.acks_one_ms.items():
-                if at_ms >= self.since_ms and is_users_topic(topic):
+                if at_ms >= self.since_ms:
                     self._acks_one_topics.add(topic)
         for key, connection in producer_connections(by_broker).items():
             has_room = key in self.connections or len(self.connections) < CONNECTIONS_MAX
             if has_room and connection.first_write_ms >= self.since_ms:
                 self.connections[key] = connection
+                # This also holds if the replica has since been removed, with its time.
+                if connection.acks == 1:
+                    self._acks_one_topics.update(connection.writes_to)
 
 
 def find_hazards(cluster: Cluster, watch: ProducerConnectionWatcher | None = None) -> list[Hazard]:
