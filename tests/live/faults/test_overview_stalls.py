@@ -34,6 +34,10 @@ STALL_S = 2
 """The Overview shows a time without writes from this length (docs/guides/tui.md)."""
 TOLERANCE_S = 1.5
 """The Overview rounds to seconds, and its figures may be 1 s old."""
+RETRY_S = 1.5
+"""A record that waited in the log is committed when the ISR recovers, which ends the stall. The
+producer learns of that at its next retry, within `retry.backoff.max.ms` (1 s in librdkafka's
+CONFIGURATION.md) and the time of a request."""
 READING_S = 0.5
 """The pause between two readings, each of which costs a process."""
 NEVER_S = 40
@@ -135,8 +139,9 @@ def contradict(reading: Reading, witness: Witness) -> str:
     """Return why a reading is wrong, or "" if it agrees with the producer."""
     earlier_s = witness.waits_s(reading.before_s - TOLERANCE_S)
     later_s = witness.waits_s(reading.after_s)
-    both_s = list(zip(earlier_s, later_s, strict=True))
-    certain_s = [min(waits_s) for waits_s in both_s if min(waits_s) >= STALL_S]
+    after_retry_s = witness.waits_s(reading.after_s + RETRY_S)
+    samples_s = zip(earlier_s, later_s, after_retry_s, strict=True)
+    certain_s = [min(waits_s) for waits_s in samples_s if min(waits_s) >= STALL_S]
     peaks_s = witness.longest_waits_s(reading.before_s - TOLERANCE_S, reading.after_s)
     possible_s = [peak_s for peak_s in peaks_s if peak_s >= STALL_S - TOLERANCE_S]
     measured = f"the producer has waited for {[round(wait_s, 1) for wait_s in later_s]} s"
