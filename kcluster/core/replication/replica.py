@@ -74,7 +74,8 @@ class Replica(msgspec.Struct, eq=False):
     """The notice in the broker's status which says that this replica has kept committed records;
     None when there is none."""
     acks_one_ms: int | None = None
-    """When this replica has last appended a batch with acks=1, as the leader."""
+    """The monotonic time at which this replica, as the leader, last appended a batch with
+    acks=1."""
 
     def __repr__(self) -> str:
         return f"Replica({self.tp})"

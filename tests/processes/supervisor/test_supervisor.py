@@ -341,7 +341,8 @@ def test_the_files_of_a_killed_ephemeral_cluster_are_deleted_at_the_next_start(t
 
 
 RECOVERY_TIMEOUT_MS = 4000
-"""It is shorter than the toy's log recovery, and a busy machine starts the toy within it."""
+"""This timeout is shorter than the toy's log recovery, but long enough for a busy machine to start
+the toy."""
 
 
 @pytest.mark.extended

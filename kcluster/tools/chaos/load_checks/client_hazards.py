@@ -115,7 +115,8 @@ class ProducerConnectionWatcher:
             has_room = key in self.connections or len(self.connections) < CONNECTIONS_MAX
             if has_room and connection.first_write_ms >= self.since_ms:
                 self.connections[key] = connection
-                # This also holds if the replica has since been removed, with its time.
+                # A broker forgets the time of a write when it removes the replica, but it still
+                # lists the TCP connection.
                 if connection.acks == 1:
                     self._acks_one_topics.update(connection.writes_to)
 
