@@ -158,10 +158,10 @@ test-catalogue: $(TEST_READY) postgres-package
 	$(PY) -m pytest -n 4 --maxschedchunk 1 tests/live/trials/test_table_services.py
 
 # The manual, the examples and the documented signatures of an earlier release, against this package.
-# PREVIOUS is its commit; the default is 0.7.0. Its package is moved aside, so that mypy
+# PREVIOUS is its commit; the default is 0.8.0. Its package is moved aside, so that mypy
 # can read it and nothing imports it. TESTS narrows the checks. NEW is a commit that takes the place
 # of this package in the table of command lines, which is then the only check.
-PREVIOUS ?= eb5461fe
+PREVIOUS ?= f3c2bd46
 NEW =
 test-previous: $(TEST_READY)
 	rm -rf build/previous && mkdir -p build/previous/package

@@ -19,6 +19,7 @@ class Entry(enum.Flag):
     # These are in the directory of a cluster.
     BROKER = enum.auto()
     COORDINATOR = enum.auto()
+    LEDGER = enum.auto()
     LOGS = enum.auto()
     SECURITY = enum.auto()
     SNAPSHOTS = enum.auto()
@@ -34,6 +35,8 @@ class Entry(enum.Flag):
     # These are in `snapshots`.
     SNAPSHOT = enum.auto()
     SNAPSHOT_WORK = enum.auto()
+    # These are in `ledger`.
+    LEDGER_FILE = enum.auto()
     # These are in `logs`.
     PROCESS_LOG = enum.auto()
     LOAD_STATUS = enum.auto()
@@ -42,7 +45,7 @@ class Entry(enum.Flag):
     PASSWORD = enum.auto()
 
     SERVER = BROKER | COORDINATOR
-    IN_CLUSTER = SERVER | LOGS | SECURITY | SNAPSHOTS | CLUSTER_FILE
+    IN_CLUSTER = SERVER | LEDGER | LOGS | SECURITY | SNAPSHOTS | CLUSTER_FILE
     ANY_PARTITION = PARTITION | STRAY_PARTITION | DELETED_PARTITION
     IN_SERVER = ANY_PARTITION | SERVER_FILE
     IN_SNAPSHOTS = SNAPSHOT | SNAPSHOT_WORK
@@ -55,6 +58,7 @@ _OFFSET: Final = "[0-9]{20}"
 _DIRECTORY_NAMES: Final = {
     Entry.BROKER: f"broker-{_NUMBER}",
     Entry.COORDINATOR: "coordinator",
+    Entry.LEDGER: "ledger",
     Entry.LOGS: "logs",
     Entry.SECURITY: "security",
     Entry.SNAPSHOTS: "snapshots",
@@ -78,6 +82,7 @@ _FILE_NAMES: Final = {
         r"|partition\.(metadata|manifest|damage)|leader-epoch-checkpoint|committed-offset)"
         r"(\.(tmp|cleaned|swap|deleted))*"
     ),
+    Entry.LEDGER_FILE: rf"broker-{_NUMBER}(\.notes)?",
     Entry.PROCESS_LOG: r"[a-z]+(-[0-9]+)?\.log",
     Entry.LOAD_STATUS: r"load-[0-9]+-[^. ]+\.json(\.tmp)?",
     Entry.PASSWORD: "[^.~][^~]*",

@@ -87,7 +87,7 @@ from kcluster.supervisor_client.find import running_cluster
 from kcluster.wire.acl import Permission
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
-from kcluster.wire.bus.monitoring import ClientConnection, ClientRequests, Connections
+from kcluster.wire.bus.monitoring import ClientConnection, ClientRequests
 from kcluster.wire.security import Security
 
 if TYPE_CHECKING:
@@ -493,7 +493,7 @@ class Cluster:
 
         The result includes the last 200 closed connections of each running broker. Each key has the
         broker's id, and the `number` and `first_write_ms` of the connection."""
-        return producer_connections(self._poll_connections())
+        return producer_connections(poll_connections(self._local.control, self._local.bus_client))
 
     def events(self) -> list[ClusterEvent]:
         """Return all events of the cluster, as `kcluster events -o jsonl` has them."""
@@ -517,7 +517,9 @@ class Cluster:
         `silent`, `power_loss`, `pause_followers`, `restart_after`, `wait` and `timeout`. With
         `silent`, and always with `like_kafka`, a broker leads its partitions until its session has
         ended. `start`, `records`, `wait_for_leader`, `wait_for_isr` and `wait_for_group` then add
-        the rest of the session to their default timeouts."""
+        the rest of the session to their default timeouts.
+
+        If the new leaders lack acknowledged records, a warning is logged, and nothing is raised."""
         return self.failover(broker, *more, **options).ids[0]
 
     @checks_arguments
@@ -525,7 +527,7 @@ class Cluster:
         self, broker: Brokers | None = None, *more: BrokerLike, **options: Unpack[KillOptions]
     ) -> FailoverResult:
         """Kill processes as `kill` does, and return the steps of the failover, as in
-        `failover(leader_of="orders-0", wait="elected").steps`."""
+        `failover(leader_of="orders-0", wait="elected").steps`, and the number of lost records."""
         return process_control.failover(self._local, broker, more, options)
 
     @checks_arguments
@@ -993,10 +995,6 @@ class Cluster:
     def _own_admin(self) -> Admin:
         """The admin client that the methods of this object use in this thread."""
         return self._connection.admin
-
-    def _poll_connections(self) -> dict[int, Connections]:
-        """Return what each running broker knows about its clients, by broker id."""
-        return poll_connections(self._local.control, self._local.bus_client)
 
     def _client_requests(self) -> ClientRequests:
         """Return the requests of TCP clients that the running brokers have refused for good, and

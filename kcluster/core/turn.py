@@ -23,6 +23,7 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from kcluster.core.cluster_clock import REAL_TIME, ClusterClock
+from kcluster.core.ledger.rows import Acknowledgement
 from kcluster.wire.bus.servers import Message
 
 Buffer = bytes | bytearray | memoryview
@@ -275,8 +276,8 @@ class Turn:
     all turns."""
 
     __slots__ = (
-        "appends", "before_writes", "clock", "closes", "disk", "long_turns", "now_ms", "number",
-        "replies", "sends", "timers", "traces", "wall_ms",
+        "acknowledgements", "appends", "before_writes", "clock", "closes", "disk", "long_turns",
+        "now_ms", "number", "replies", "sends", "timers", "traces", "wall_ms",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -300,6 +301,9 @@ class Turn:
         content of files that several events have changed, so that it is encoded only once."""
         self.sends: list[OutgoingMessage] = []
         self.replies: list[Reply] = []
+        self.acknowledgements: list[Acknowledgement] = []
+        """The batches that `replies` acknowledge. The ledger gets them just before the replies are
+        sent, so that a kill seldom comes in between."""
         self.closes: list[int] = []
         """Connections to close after their replies have been sent."""
         self.timers: list[tuple[int, Timer]] = []
@@ -381,6 +385,7 @@ class Turn:
         self.before_writes.clear()
         self.sends.clear()
         self.replies.clear()
+        self.acknowledgements.clear()
         self.closes.clear()
         self.timers.clear()
         self.traces.clear()
@@ -495,6 +500,9 @@ def run_turn(core: StateMachine, events: Sequence[Event], turn: Turn, world: Wor
         world.send(turn.sends)
         turn.sends.clear()
     if turn.replies or turn.closes:
+        for acknowledgement in turn.acknowledgements:
+            acknowledgement.store()
+        turn.acknowledgements.clear()
         world.reply(turn.replies, turn.closes)
         turn.replies.clear()
         turn.closes.clear()

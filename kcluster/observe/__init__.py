@@ -23,8 +23,10 @@ event_traces       the traces of the supervisor; reads all events back as traces
 old_events         the fields that earlier releases did not store in events
 failover_steps     the steps of a failover after a kill
 write_obstacles    decides whether a partition takes writes, and why not
-topic_impact       the outages and possible losses of partitions, with their reasons
-uncommitted_losses the records that a producer may have lost with acks=1
+topic_impact       the outages and losses of partitions, with their reasons
+partition_losses   the losses of one partition in the ledger, with their causes
+loss_lists         compares and sums up lists of losses
+loss_texts         the words for the size and the cause of a loss
 impact_texts       describes outages and losses in lines
 kill_prediction    which partitions would take no writes after a kill
 write_stalls       the partitions whose steady writes a fault has stopped
@@ -35,6 +37,5 @@ rebalances         why a group has rebalanced, from the same journal
 redeliveries       which records of share groups came back or were archived, from the same journal
 in_flight_records  the records that share groups have in flight, and who holds them
 leaderships        when brokers began to lead a partition, and with which log
-lost_records       which records are gone when a follower removes them
 process_causes     what a process had to do with a change
 """

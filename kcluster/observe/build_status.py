@@ -40,6 +40,7 @@ from kcluster.observe.held_back import (
     find_blocking_transaction,
     last_stable_offset,
 )
+from kcluster.observe.loss_lists import count_by_partition, last_loss_times
 from kcluster.observe.snapshot import (
     MIN_ISR,
     SCHEMA,
@@ -231,8 +232,10 @@ def build_snapshot(
         changed_packages=description.packages.changed,
         missing_packages=description.packages.missing,
         broker_session_ms=description.broker_session_ms,
-        possible_losses=description.possible_losses,
-        lost_records=description.lost_records,
+        losses=description.losses,
+        unknown_losses=description.unknown_losses,
+        possible_losses=last_loss_times(description.losses),
+        lost_records=count_by_partition(description.losses),
     )
     return with_health(snapshot)
 

@@ -120,6 +120,30 @@ class LogAtPowerLoss(SupervisorTrace, frozen=True):
     """Whether the log had records that were not synced, so that it may have lost some."""
 
 
+class RecordsLost(SupervisorTrace, frozen=True):
+    """The newest leader of a partition lacks acknowledged records, as the ledger shows."""
+
+    event_type: ClassVar[str] = "log"
+
+    leader_epoch: int
+    """The leader epoch that wrote the records; -1 if they are older than the cluster's start."""
+    first_offset: int
+    last_offset: int
+    is_upper_bound: bool
+    """Whether some of the offsets may be no acknowledged records."""
+    reason: str
+
+
+class RecordsReturned(SupervisorTrace, frozen=True):
+    """Lost records are back, because a replica that still had them was elected."""
+
+    event_type: ClassVar[str] = "log"
+
+    leader_epoch: int
+    first_offset: int
+    last_offset: int
+
+
 class FaultTrace(ChaosTrace, frozen=True):
     fault: int
     """The number of the fault."""

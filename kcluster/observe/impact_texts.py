@@ -25,6 +25,12 @@ from kcluster.basics.wording import (
     join_with_and,
     pluralize,
 )
+from kcluster.observe.loss_texts import (
+    count_lost_records,
+    describe_lost_commits,
+    describe_offsets,
+    describe_unknown_losses,
+)
 from kcluster.observe.timeline.partitions import OutageState
 from kcluster.observe.topic_impact import (
     NOT_FENCED,
@@ -67,8 +73,7 @@ def describe_impact(
     lines = [*losses, *describe_outages(impact, is_wide=is_wide)]
     other = "other " if has_own_topic else ""
     if impact.unknown:
-        what = "had outages" if impact.are_losses_known else "had outages or lost records"
-        text = f"it is unknown whether {other}topics {what}: {impact.unknown}"
+        text = f"it is unknown whether {other}topics had outages: {impact.unknown}"
         return [*lines, ImpactLine(text, "warning")]
     if not lines:
         is_long = impact.longest_failover_ms >= SIMILAR_MS
@@ -89,13 +94,17 @@ def impact_sentence(impact: TopicImpact) -> str:
     limit = f"--max-outage {format_duration(impact.max_outage_ms or 0)}"
     match impact.verdict:
         case "lost":
-            records = pluralize(sum(loss.records for loss in certain), "acknowledged record")
-            return f"{records} lost in {topics}"
+            return f"{_count_records(certain)} lost in {topics}"
         case "outage":
             longest_ms = max(outage.duration_ms for outage in impact.outages)
             return f"an outage of {duration_text(longest_ms)} exceeded {limit}"
         case "incomplete" if losses:
             return f"{topics} may have lost acknowledged records"
+        case "incomplete" if impact.unknown_losses:
+            return describe_unknown_losses(impact.unknown_losses)
+        case "incomplete" if impact.unchecked:
+            topics = join_truncated(sorted({tp.topic for tp in impact.unchecked}), NAMES_MAX)
+            return f"{topics} could not be checked for lost records"
         case "incomplete" if impact.unknown:
             return f"the other topics could not be examined: {impact.unknown}"
         case "incomplete":
@@ -127,31 +136,37 @@ def _explanation(reason: str, prevention: str) -> str:
 
 
 def describe_losses(impact: TopicImpact, *, is_wide: bool) -> Iterator[ImpactLine]:
-    """Yield the certain losses of users' topics first."""
+    """Yield the certain losses of users' topics first, and what could not be checked last."""
     ordered = sorted(impact.losses, key=lambda it: (not it.is_of_user, not it.is_certain, it.tp))
     for losses in _group(ordered, lambda it: (it.topic, it.is_certain, it.reason, it.prevention)):
         first = losses[0]
-        explanation = _explanation(first.reason, first.prevention)
-        if not first.is_certain:
-            names = partition_or_topic_names((loss.tp for loss in losses), is_wide=is_wide)
-            yield ImpactLine(
-                f"{names} may have lost acknowledged records: {explanation}", "warning"
-            )
-            continue
-        records = pluralize(sum(loss.records for loss in losses), "acknowledged record")
-        places = [_describe_offsets(loss) for loss in losses]
-        if not is_wide and len(places) > NAMES_MAX:
-            places[NAMES_MAX:] = [f"{len(places) - NAMES_MAX:,} more with -o wide"]
-        text = f"{first.topic} lost {records} ({'; '.join(places)}): {explanation}"
-        yield ImpactLine(text, "wrong" if first.is_of_user else "warning")
+        text = _describe_losses(losses, is_wide=is_wide)
+        if groups := [group for loss in losses for group in loss.groups]:
+            text = f"{describe_lost_commits(groups, is_wide=is_wide)}, because {text}"
+        text = f"{text}: {_explanation(first.reason, first.prevention)}"
+        yield ImpactLine(text, "wrong" if first.is_of_user and first.is_certain else "warning")
+    if impact.unchecked:
+        names = partition_or_topic_names(impact.unchecked, is_wide=is_wide)
+        text = f"not checked for lost records, because no leader runs: {names}"
+        yield ImpactLine(text, "warning")
+    if impact.unknown_losses:
+        yield ImpactLine(describe_unknown_losses(impact.unknown_losses), "warning")
 
 
-def _describe_offsets(loss: ReportedLoss) -> str:
-    if loss.first_offset < 0:
-        return str(loss.tp)
-    if loss.records == 1:
-        return f"{loss.tp}, offset {loss.first_offset}"
-    return f"{loss.tp}, offsets {loss.first_offset} to {loss.last_offset}"
+def _describe_losses(losses: Sequence[ReportedLoss], *, is_wide: bool) -> str:
+    """Say what one topic has lost."""
+    if not losses[0].is_certain:
+        names = partition_or_topic_names((loss.tp for loss in losses), is_wide=is_wide)
+        return f"{names} may have lost acknowledged records"
+    places = [f"{it.tp}, {describe_offsets(it.first_offset, it.last_offset)}" for it in losses]
+    if not is_wide and len(places) > NAMES_MAX:
+        places[NAMES_MAX:] = [f"{len(places) - NAMES_MAX:,} more with -o wide"]
+    return f"{losses[0].topic} lost {_count_records(losses)} ({'; '.join(places)})"
+
+
+def _count_records(losses: Sequence[ReportedLoss]) -> str:
+    is_upper_bound = any(loss.is_upper_bound for loss in losses)
+    return count_lost_records(sum(loss.records for loss in losses), is_upper_bound=is_upper_bound)
 
 
 # --- outages ------------------------------------------------------------------------------

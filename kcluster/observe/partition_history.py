@@ -19,9 +19,15 @@ from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.basics.wording import pluralize
 from kcluster.core import traces as t
 from kcluster.core.traces import ControllerCause
-from kcluster.observe.event_traces import convert_event, is_kind, trace_of
+from kcluster.observe.event_traces import (
+    RecordsLost,
+    RecordsReturned,
+    convert_event,
+    is_kind,
+    trace_of,
+)
 from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership, LeadershipTracker
-from kcluster.observe.lost_records import LostRecords, describe_lost_records
+from kcluster.observe.loss_texts import describe_offsets, state_lost_records
 from kcluster.observe.process_causes import (
     UNKNOWN,
     FormatTime,
@@ -54,7 +60,7 @@ SOURCES = {
 
 ChangeKind: TypeAlias = Literal[
     "created", "deleted", "leader", "isr", "leads", "committed", "truncated", "reset", "lost",
-    "offline", "reassign", "gap", "ended",
+    "returned", "offline", "reassign", "gap", "ended",
 ]  # fmt: skip
 
 
@@ -216,7 +222,6 @@ class _HistoryBuilder:
         self._left: dict[int, ClusterEvent] = {}
         self._joined: dict[int, ClusterEvent] = {}
         self._leader_by_follower: dict[int, int] = {}
-        self._lost = LostRecords()
 
     def preload_election(self, event: ClusterEvent) -> None:
         """Remember an election before the events are applied in order, because it explains an ISR
@@ -254,10 +259,8 @@ class _HistoryBuilder:
                     text = f"broker {trace.broker_id} left the ELR"
                     self._add_change(event, "isr", text, *self._short_log_causes(trace.broker_id))
             case t.BecameLeader():
-                self._lost.on_new_role(event.process, trace.leader_epoch)
                 self._on_became_leader(event, trace)
             case t.BecameFollower():
-                self._lost.on_new_role(event.process, trace.leader_epoch)
                 self._leader_by_follower[event.process] = trace.leader
             case t.FirstCommitted():
                 self._high_watermark = trace.high_watermark
@@ -270,6 +273,10 @@ class _HistoryBuilder:
                 self._on_truncated(event, trace.to_offset, trace.from_offset)
             case t.LogReset():
                 self._on_log_reset(event, trace)
+            case RecordsLost():
+                self._on_records_lost(event, trace)
+            case RecordsReturned():
+                self._add_change(event, "returned", event.text)
             case t.ReassignmentStarted():
                 self._on_reassignment_start(event, trace)
             case t.ReassignmentCompleted():
@@ -314,7 +321,6 @@ class _HistoryBuilder:
             return
         why = f"from there on it differed from the log of {self._name_leader_of(event.process)}"
         self._add_change(event, "truncated", text, why)
-        self._add_lost_records(event, range(begin, end))
 
     def _on_log_reset(self, event: ClusterEvent, trace: t.LogReset) -> None:
         id = event.process
@@ -323,16 +329,12 @@ class _HistoryBuilder:
         text = f"broker {id} emptied its log, which ended at offset {end}, and starts at {start}"
         cause = log_reset_cause(end, start, self._name_leader_of(id), trace.cause)
         self._add_change(event, "reset", text, cause)
-        if start < end and not trace.cause:
-            # The log may also have had records that a new leader never got.
-            offsets = self._lost.unreplicated_offsets(id, end, self.leaderships.entries)
-            self._add_lost_records(event, offsets)
 
-    def _add_lost_records(self, event: ClusterEvent, offsets: range) -> None:
-        left = self._left.get(event.process)
-        since = [led for led in self.leaderships.entries if left is None or led.at_ms >= left.at_ms]
-        for gone in self._lost.add(event.process, offsets, self._epoch):
-            self._add_change(event, "lost", *describe_lost_records(gone, since))
+    def _on_records_lost(self, event: ClusterEvent, lost: RecordsLost) -> None:
+        count = lost.last_offset - lost.first_offset + 1
+        what = state_lost_records(count, is_upper_bound=lost.is_upper_bound)
+        offsets = describe_offsets(lost.first_offset, lost.last_offset)
+        self._add_change(event, "lost", f"{what}, {offsets}", lost.reason)
 
     # --- reassignments --------------------------------------------------------------------
 

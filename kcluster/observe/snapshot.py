@@ -19,6 +19,7 @@ from kcluster.observe.held_back import HeldBack
 from kcluster.wire.bus import monitoring
 from kcluster.wire.bus.control import RegistryStatus
 from kcluster.wire.bus.faults import ActiveFault
+from kcluster.wire.bus.losses import Loss
 from kcluster.wire.bus.servers import ProcessStateName
 from kcluster.wire.security import Security
 
@@ -358,12 +359,16 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
     They are among the `problems`."""
     broker_session_ms: int = 0
     """The time after which the coordinator fences a broker that sends no heartbeats."""
+    losses: list[Loss] = []
+    """The acknowledged records that are lost, or may be. An entry stays until the records are back,
+    the cluster stops, a snapshot is restored, or its topic is deleted."""
+    unknown_losses: str = ""
+    """Why there may be further losses; empty if the ledger is complete, or for any other Kafka."""
     possible_losses: dict[str, dict[int, int]] | None = None
-    """The wall clock time in ms of the last certain or possible loss of acknowledged records, by
-    topic and partition. An entry stays until the partition is known to be whole, the cluster stops,
-    a snapshot is restored, or its topic is deleted. None for any other Kafka."""
+    """The wall clock time in ms of the last of `losses`, by topic and partition. None for any other
+    Kafka."""
     lost_records: dict[str, dict[int, int]] = {}
-    """How many records these partitions are known to have lost."""
+    """The number of offsets in `losses`, by topic and partition."""
 
     @property
     def is_healthy(self) -> bool:

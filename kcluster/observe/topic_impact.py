@@ -6,19 +6,18 @@ structs are keys of JSON output, so they do not change.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, Literal
 
 import msgspec
-from msgspec.structs import replace
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
+from kcluster.observe.loss_texts import describe_causes
 from kcluster.observe.snapshot import MIN_ISR, UNCLEAN, ClusterSnapshot, PartitionStatus
-from kcluster.observe.timeline.losses import Loss
 from kcluster.observe.timeline.partitions import Condition, OutageState, PartitionOutage
-from kcluster.observe.timeline.timeline import Timeline
 from kcluster.observe.write_obstacles import Obstacle
+from kcluster.wire.bus.losses import Loss
 
 TOOL_TOPICS: Final = frozenset({"kcluster-load", "kcluster-chaos"})
 """The topics to which only kcluster's own loads write."""
@@ -60,21 +59,25 @@ class ReportedOutage(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ReportedLoss(msgspec.Struct, frozen=True, kw_only=True):
-    """A partition that has lost committed records, or may have."""
+    """A partition that has lost acknowledged records, or may have."""
 
     topic: str
     partition: int
     is_certain: bool
-    """False if the outcome of a power loss or an unclean election is not known yet."""
+    """False if the records would have been lost before the cluster was started or restored."""
     reason: str
     prevention: str
     records: int = 0
-    """The number of lost offsets, including those of transaction markers; 0 if it is not known."""
+    """The number of lost offsets; 0 if it is not known."""
+    is_upper_bound: bool = False
+    """Whether some of these offsets may be no acknowledged records."""
     first_offset: int = -1
     """With `last_offset`, the lost offsets; -1 if they are not known."""
     last_offset: int = -1
     is_left_over: bool = False
     """Whether the topic is `load`, and had only records of kcluster's own loads."""
+    groups: list[str] = []
+    """In `__consumer_offsets`, the groups that may have lost commits."""
 
     @property
     def is_of_user(self) -> bool:
@@ -97,7 +100,12 @@ class TopicImpact(msgspec.Struct, frozen=True, kw_only=True):
     limits: list[str] = []
     """What was not examined."""
     are_losses_known: bool = True
-    """False if a loss could have gone unnoticed, as when the cluster could not be examined."""
+    """False if a loss could have gone unnoticed. One of the next two fields says why."""
+    unknown_losses: str = ""
+    """Why the ledger is incomplete, or could not be read; empty if neither is the case."""
+    unchecked: list[TopicPartition] = []
+    """The user's partitions that have acknowledged records, but no running leader that could show
+    whether these are still there."""
     max_outage_ms: int | None = None
     """A longer outage fails the check."""
 
@@ -105,17 +113,22 @@ class TopicImpact(msgspec.Struct, frozen=True, kw_only=True):
         return self.max_outage_ms is not None and outage.duration_ms > self.max_outage_ms
 
     @property
+    def has_doubts(self) -> bool:
+        """Whether a topic of the user's may have lost more records than are known."""
+        is_possible = any(loss.is_of_user and not loss.is_certain for loss in self.losses)
+        return is_possible or not self.are_losses_known
+
+    @property
     def verdict(self) -> Literal["ok", "lost", "outage", "incomplete"]:
         """The check passes only if all topics of users are known to be whole, and all outages are
         known to have been short enough."""
-        losses = [loss for loss in self.losses if loss.is_of_user]
-        if any(loss.is_certain for loss in losses):
+        if any(loss.is_of_user and loss.is_certain for loss in self.losses):
             return "lost"
         if any(map(self.is_too_long, self.outages)):
             return "outage"
         are_outages_known = not self.unknown and all(outage.is_over for outage in self.outages)
         is_short_enough = self.max_outage_ms is None or are_outages_known
-        return "ok" if self.are_losses_known and not losses and is_short_enough else "incomplete"
+        return "ok" if is_short_enough and not self.has_doubts else "incomplete"
 
 
 def is_users_topic(topic: str) -> bool:
@@ -178,62 +191,26 @@ def explain_conditions(
     return reason, f"{needed} brokers with a replication factor of {needed}"
 
 
-def find_losses(
-    timeline: Timeline,
-    before: ClusterSnapshot,
-    snapshot: ClusterSnapshot,
-    since_ms: int,
-    setting_of: TopicSetting,
-) -> Iterator[ReportedLoss]:
-    """Yield the certain and possible losses since this wall clock time, at which the timeline
-    begins with the state `before`. `snapshot` is the state after its last event."""
-    found = timeline.losses.losses()
-    running = {broker.id for broker in snapshot.brokers if broker.state == "running"}
-    for partition in snapshot.partitions:
-        topic, index = partition.tp
-        losses = found.get(partition.tp, [])
-        # The supervisor has seen the events before the run, too, and those of a gap.
-        is_announced = (snapshot.possible_losses or {}).get(topic, {}).get(index, -1) >= since_ms
-        if not is_announced:
-            losses = [loss for loss in losses if loss.offsets]
-        elif not losses:
-            losses = [Loss(at_ms=since_ms, source="", leader_epoch=-1, in_sync=set())]
-        in_sync = {*partition.isr, *partition.elr, *partition.last_known_elr}
-        awaits_recovery = bool(in_sync) and in_sync <= timeline.losses.damaged_replicas(
-            partition.tp
-        )
-        if awaits_recovery and partition.leader not in running:
-            pending = Loss(at_ms=since_ms, source="", leader_epoch=-1, in_sync=in_sync)
-            pending.has_lost_power = True
-            losses = [*losses, pending]
-        reported = [_report_loss(partition.tp, loss, setting_of) for loss in losses]
-        counts = [it.lost_records.get(topic, {}).get(index, 0) for it in (before, snapshot)]
-        if reported and counts[1] > counts[0] and not any(it.is_certain for it in reported):
-            reported[0] = replace(reported[0], is_certain=True, records=counts[1] - counts[0])
-        yield from reported
-    for tp, loss in timeline.losses.of_deleted_topics:
-        yield _report_loss(tp, loss, setting_of)
-
-
-def _report_loss(tp: TopicPartition, loss: Loss, setting_of: TopicSetting) -> ReportedLoss:
-    reasons = []
+def report_loss(loss: Loss, setting_of: TopicSetting, *, is_left_over: bool) -> ReportedLoss:
+    """Describe a loss of the ledger, with the settings that would have prevented it."""
     settings = []
-    if loss.has_lost_power:
-        reasons.append("the replicas that were in sync lost their power")
-        if int(setting_of(tp.topic, "flush.messages")) != 1:
-            settings.append("flush.messages=1")
-    if loss.source == "unclean":
-        reasons.append("the new leader was elected uncleanly")
-        if setting_of(tp.topic, UNCLEAN).lower() == "true":
-            settings.append(f"{UNCLEAN}=false")
-    offsets = loss.offsets
+    if "acks_1" in loss.causes:
+        settings.append("acks=all")
+    if "power_loss" in loss.causes and int(setting_of(loss.topic, "flush.messages")) != 1:
+        settings.append("flush.messages=1")
+    if "unclean_election" in loss.causes and setting_of(loss.topic, UNCLEAN).lower() == "true":
+        settings.append(f"{UNCLEAN}=false")
     return ReportedLoss(
-        topic=tp.topic,
-        partition=tp.partition,
-        is_certain=offsets is not None,
-        reason=", and ".join(reasons) or "no replica was known to have all of them",
+        topic=loss.topic,
+        partition=loss.partition,
+        is_certain=loss.is_certain,
+        reason=describe_causes(loss.causes),
         prevention=" with ".join(settings),
-        records=len(offsets or ()),
-        first_offset=offsets[0] if offsets else -1,
-        last_offset=offsets[-1] if offsets else -1,
+        records=len(loss.offsets),
+        is_upper_bound=loss.is_upper_bound,
+        first_offset=loss.first_offset,
+        last_offset=loss.last_offset,
+        # Records with acks=1 were written shortly before their loss, so they are not left over.
+        is_left_over=is_left_over and "acks_1" not in loss.causes,
+        groups=loss.groups,
     )

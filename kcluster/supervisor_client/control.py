@@ -29,9 +29,13 @@ from kcluster.supervisor_client.process_commands import describe_pending_kills
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.events import ClusterEvent
+from kcluster.wire.bus.losses import NO_LEDGER, FindLosses, LedgerReport
 
 RESPONSE_MS = 5_000
 """The default timeout of a request. Commands that take longer have their own timeouts."""
+
+LEDGER_MS = 60_000
+"""The timeout of `find_losses`. A ledger at its size limit takes several seconds."""
 
 SLACK_MS = 2_000
 """How much longer the client waits than the timeout that the supervisor applies to a command."""
@@ -192,6 +196,14 @@ class ControlClient(ZmqClient):
         This works as `run_command` does, but the response has another type."""
         response = self._request(command, command.timeout_ms + SLACK_MS)
         assert isinstance(response, c.ClockAdvanced)
+        return response
+
+    def find_losses(self) -> LedgerReport:
+        """Have the supervisor read its whole ledger, and return what that says."""
+        if self.describe().unknown_losses == NO_LEDGER:
+            return LedgerReport(begun_ns=0, unknown=NO_LEDGER)
+        response = self._request(FindLosses(), LEDGER_MS)
+        assert isinstance(response, LedgerReport)
         return response
 
     def follow_events(self, after: int, patience_ms: int) -> Iterator[list[ClusterEvent]]:

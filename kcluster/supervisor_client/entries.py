@@ -17,7 +17,11 @@ from kcluster.basics.partitions import TopicPartition, parse_partition_name
 
 SNAPSHOT_FILE: Final = "snapshot.json"
 
-CONTENTS: Final = {Entry.SERVER: Entry.IN_SERVER, Entry.SNAPSHOTS: Entry.IN_SNAPSHOTS}
+CONTENTS: Final = {
+    Entry.SERVER: Entry.IN_SERVER,
+    Entry.LEDGER: Entry.LEDGER_FILE,
+    Entry.SNAPSHOTS: Entry.IN_SNAPSHOTS,
+}
 """The directories in which a user's backups are kept, each with the kinds of our entries in it.
 Our other directories, such as that of a partition, are deleted as a whole."""
 

@@ -28,7 +28,7 @@ def delete_cluster_files(permit: DeletionPermit, *, is_fresh_start: bool = False
     directory = permit.directory
     if is_fresh_start:
         paths = own_entries(security_dir(directory), Entry.PASSWORDS)
-        paths += own_entries(directory, Entry.SERVER | Entry.LOGS)
+        paths += own_entries(directory, Entry.SERVER | Entry.LEDGER | Entry.LOGS)
     else:
         paths = own_entries(directory, Entry.IN_CLUSTER & ~Entry.CLUSTER_FILE)
     delete_own_directories(paths)

@@ -58,6 +58,7 @@ from kcluster.cluster.operations.kill import (
     summarize_stages,
     time_to_stage_ms,
 )
+from kcluster.cluster.operations.loss_watch import LossWatch
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, InvalidInput
 from kcluster.supervisor_client.find import running_cluster
@@ -151,12 +152,13 @@ def kill_broker(
     A killed process stays down until you start it, or until the time of --restart-after has
     passed. The exit code is 124 when the step that --wait names is not reached in time.
 
-    With --check, --times or --wait recovered, the command examines every topic, and lists those
-    that had more than an ordinary failover, with the reason. The exit code is then 11 if one of
-    your topics has lost acknowledged records, an outage was longer than --max-outage, or --check
-    finds lost, duplicated or reordered records, whatever else has failed. It is 10 when the check
-    is incomplete, for example because a broker stays down. With --power-loss or --max-outage,
-    --times and --restart-after together imply --wait recovered.
+    With --check, --times, --max-outage or --wait recovered, the command examines every topic, and
+    lists those that had more than an ordinary failover, with the reason. The exit code is then 11
+    if one of your topics has lost acknowledged records, an outage was longer than --max-outage, or
+    --check finds lost, duplicated or reordered records, whatever else has failed. It is 10 when the
+    check is incomplete, for example because a partition has no leader at the end. Any other kill
+    only warns of a loss. Without --check, --restart-after implies --wait recovered beside
+    --max-outage, and beside --times with --power-loss.
 
     After a silent kill, the broker cannot register again until its session has ended. A restart of
     the coordinator begins that session anew; a restart of the cluster or a restored snapshot ends
@@ -197,13 +199,15 @@ def kill_broker(
     )
     max_outage_ms = optional_ms(max_outage)
     has_summary = check or times > 1
-    has_impact = check or plan.until == "recovered" or value_source(context, "times") != "DEFAULT"
-    if max_outage_ms is not None and not has_impact:
-        what = "--max-outage needs --check, --times or --wait recovered"
-        hint = "the same command with --wait recovered"
-        raise InvalidInput(what, "only they examine the topics", hint)
+    has_impact = (
+        check
+        or plan.until == "recovered"
+        or max_outage_ms is not None
+        or value_source(context, "times") != "DEFAULT"
+    )
     needs_outcome = has_impact and not check and (power_loss or max_outage_ms is not None)
-    if needs_outcome and plan.until == "none" and plan.restart_after_ms is not None:
+    is_restarted = plan.restart_after_ms is not None and not pause_followers
+    if needs_outcome and plan.until == "none" and is_restarted:
         plan.until = "recovered"  # Otherwise the outcome of the last kill would never be known.
     recorded = running_cluster(cluster)
     unnoticed_ms = plan.detection_delay_ms(recorded)
@@ -226,6 +230,7 @@ def kill_broker(
             before_kill=printer.before_kill,
         )
         impact_watch = _watch_impact(connections, plan, cluster) if has_impact else None
+        loss_watch = LossWatch(connections) if is_json and not has_impact else None
         report = None
         if check:
             from kcluster.tools.chaos.kill_under_load import KillCheck
@@ -243,7 +248,7 @@ def kill_broker(
         else:
             result = kill()
         impact = None
-        if impact_watch is not None and result.failovers:
+        if impact_watch is not None and (result.failovers or result.ahead):
             own_topics = [report.load.topic] if report is not None and report.has_begun else []
             impact = impact_watch.examine(own_topics, max_outage_ms)
         if report is not None:
@@ -253,10 +258,12 @@ def kill_broker(
                 with_impact(report, impact) if impact else report, cluster, command
             )
         printer.print_report(result, report, impact)
-    if result.ahead is not None:
-        display(output_format, None, **asdict(result.ahead))
-    elif result.failovers or check:
+        losses = None if loss_watch is None else loss_watch.read_after_failover()
+    if result.failovers or result.ahead or check:
         fields = _result_json(plan, result, report, recorded.first_id)
+        if losses is not None:
+            fields["losses"] = losses.losses
+            fields["are_losses_known"] = not losses.unknown and not losses.unchecked
         if has_impact:
             fields["other_topics"] = impact
             fields["verdict"] = checked.verdict if (checked := report or impact) else None
@@ -317,6 +324,8 @@ def _exit_code(result: KillResult, checked: LoadReport | TopicImpact | None) -> 
 def _result_json(
     plan: KillPlan, result: KillResult, report: LoadReport | None, first_id: int
 ) -> dict[str, Any]:
+    if result.ahead is not None:
+        return asdict(result.ahead)
     head = {"signal": plan.signal, "seed": plan.seed}
     if report is None and plan.times == 1:
         [failover] = result.failovers

@@ -13,13 +13,15 @@ from kcluster.basics.command_hints import runnable
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import format_duration
 from kcluster.cli.framework import output
+from kcluster.cluster.operations.loss_watch import LossWatch
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.errors import UsageError
 from kcluster.observe import change_texts
 from kcluster.observe.build_status import build_snapshot, request_metadata_image
 from kcluster.observe.diagnosis.availability import describe_availability
 from kcluster.observe.diagnosis.problems import Kind, diagnose, steps_for_processes, way_back
-from kcluster.observe.diagnosis.texts import describe_possible_loss, describe_problem, format_steps
+from kcluster.observe.diagnosis.texts import describe_loss_warnings, describe_problem, format_steps
+from kcluster.observe.loss_texts import describe_unknown_losses
 from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot
 from kcluster.observe.timeline.timeline import Timeline
 from kcluster.processes.datadir.journal import last_events
@@ -41,7 +43,7 @@ class ProcessChangeNotes:
         """`has_isrs` says whether the notes list the changes of ISRs."""
         self._has_isrs = has_isrs
         self._connections = connections
-        self._first_ms = clock.wall_ms()
+        self._losses = None if output.is_quiet() else LossWatch(connections)
         self.begin_change()
 
     def begin_change(self) -> None:
@@ -75,15 +77,18 @@ class ProcessChangeNotes:
 
     def describe_state(self, ids: Sequence[int], back_after_ms: int | None) -> list[str]:
         """Return the lines about what clients can do now, and how the processes `ids` come back."""
-        if self._before is None:
+        if self._before is None or self._losses is None:
             return []
+        report = self._losses.read_after_failover()
         try:
             snapshot = self._connections.snapshot()
             pending_kills = describe_pending_kills(self._connections.control.describe())
         except UsageError:
             return []
-        losses = describe_possible_loss(snapshot, since_ms=self._first_ms)
+        losses = describe_loss_warnings(report.losses, snapshot.name)
         warnings = [f"warning: {text}: {runnable(hint)}" for text, hint in losses]
+        if report.unknown:
+            warnings.append(f"warning: {describe_unknown_losses(report.unknown)}")
         if pending_kills:
             warnings.append(f"warning: {pending_kills}")
         return [*_describe_state(snapshot, ids, back_after_ms), *warnings]

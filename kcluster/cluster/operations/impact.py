@@ -1,18 +1,20 @@
 """Examines what the faults of a run do to the topics of a cluster, without writing to any of them.
 
-state before the first fault --> faults --> state, and the journal since then --> TopicImpact
+state before the first fault --> faults --> state, journal and ledger --> TopicImpact
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Container, Sequence
+from collections.abc import Container, Iterable, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from kcluster.basics import clock
+from kcluster.basics.partitions import TopicPartition
+from kcluster.cluster.operations.loss_watch import LossWatch, partitions_that_can_be_led
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.config import Settings
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
@@ -28,16 +30,17 @@ from kcluster.observe.topic_impact import (
     TopicImpact,
     TopicSetting,
     explain_outage,
-    find_losses,
+    is_users_topic,
+    report_loss,
 )
-from kcluster.observe.uncommitted_losses import find_uncommitted_losses
 from kcluster.processes.datadir.journal import events_after, last_events
 from kcluster.wire.bus.events import ClusterEvent
+from kcluster.wire.bus.losses import LedgerReport
 
 SETTLE_S: Final = 1.0
 """How long the report waits for the last events, and for a failover that is under way."""
 OUTCOME_S: Final = 10.0
-"""How long it waits for the outcome of a possible loss, if all processes run."""
+"""How long it waits for a leader that shows whether a partition still has its records."""
 POLL_S: Final = 0.05
 
 NO_METADATA: Final = "no process that has the metadata responded"
@@ -46,9 +49,8 @@ MISSING_EVENTS: Final = "events are missing from the journal"
 
 class _State(NamedTuple):
     snapshot: ClusterSnapshot
-    image: ClusterImage | None
-    settings: dict[str, str]
-    """The settings with which the cluster was started."""
+    has_metadata: bool
+    """Whether a process has supplied the present metadata."""
 
 
 class ImpactWatch:
@@ -60,6 +62,10 @@ class ImpactWatch:
         self._connections = connections
         self._before: _State | None = None
         self._error = NO_METADATA
+        self._image: ClusterImage | None = None
+        self._options: dict[str, str] = {}
+        """The settings with which the cluster was started."""
+        self._losses = LossWatch(connections)
         try:
             self._logs = Path(connections.control.describe().directory) / "logs"
             self._last_seq = max((event.seq for event in last_events(self._logs, 1)), default=0)
@@ -70,68 +76,86 @@ class ImpactWatch:
             self._error = _describe_error(error)
 
     def examine(
-        self,
-        own_topics: Container[str] = (),
-        max_outage_ms: int | None = None,
-        acks_one_topics: Collection[str] = (),
+        self, own_topics: Container[str] = (), max_outage_ms: int | None = None
     ) -> TopicImpact:
         """Return what has happened to all topics but these since the watch was created. An outage
         that exceeds `max_outage_ms` is listed even if it is in these topics, or an ordinary
-        failover. In `acks_one_topics`, a record that only the leader had is a possible loss."""
-        impact = TopicImpact(unknown=self._error, are_losses_known=False)
-        begun_s = clock.monotonic()
+        failover."""
+        report = self._await_outcome(own_topics)
+        impact = self._examine_outages(own_topics, max_outage_ms)
+        setting_of = topic_settings(self._options, self._image or ClusterImage())
+        losses = [
+            report_loss(loss, setting_of, is_left_over=loss.topic in self._left_over)
+            for loss in report.losses
+            if loss.topic not in own_topics
+        ]
+        return replace(
+            impact,
+            losses=losses,
+            are_losses_known=not report.unknown and not report.unchecked,
+            unknown_losses=report.unknown,
+            unchecked=report.unchecked,
+            max_outage_ms=max_outage_ms,
+        )
+
+    def _await_outcome(self, own_topics: Container[str]) -> LedgerReport:
+        """Read the ledger, when the user's partitions have the leaders that they will get without a
+        command. The report lists only these partitions as unchecked."""
+        deadline_s = clock.monotonic() + OUTCOME_S
+        while True:
+            report = self._losses.read()
+            unchecked = [
+                tp
+                for tp in report.unchecked
+                if is_users_topic(tp.topic)
+                if tp.topic not in own_topics and tp.topic not in self._left_over
+            ]
+            if not unchecked or clock.monotonic() >= deadline_s or not self._will_be_led(unchecked):
+                return replace(report, unchecked=unchecked)
+            clock.sleep(POLL_S)
+
+    def _will_be_led(self, partitions: Iterable[TopicPartition]) -> bool:
         try:
-            while self._before is not None and self._before.image is not None:
-                impact, wait_s = self._examine_now(
-                    self._before, own_topics, max_outage_ms, acks_one_topics
-                )
-                if clock.monotonic() >= begun_s + wait_s:
-                    break
+            if all(info.comes_back for info in self._connections.control.describe().processes):
+                return True
+            snapshot = self._read_state().snapshot
+        except UsageError:
+            return False
+        return not {it.tp for it in partitions_that_can_be_led(snapshot)}.isdisjoint(partitions)
+
+    def _examine_outages(
+        self, own_topics: Container[str], max_outage_ms: int | None
+    ) -> TopicImpact:
+        if self._before is None or not self._before.has_metadata:
+            return TopicImpact(unknown=self._error)
+        deadline_s = clock.monotonic() + SETTLE_S
+        try:
+            while True:
+                impact, is_settled = self._examine_now(self._before, own_topics, max_outage_ms)
+                if is_settled or clock.monotonic() >= deadline_s:
+                    return impact
                 clock.sleep(POLL_S)
         except (UsageError, OSError) as error:
-            impact = TopicImpact(unknown=_describe_error(error), are_losses_known=False)
-        return replace(impact, max_outage_ms=max_outage_ms)
+            return TopicImpact(unknown=_describe_error(error))
 
     def _examine_now(
-        self,
-        before: _State,
-        own_topics: Container[str],
-        max_outage_ms: int | None,
-        acks_one_topics: Collection[str],
-    ) -> tuple[TopicImpact, float]:
-        """Return the impact so far, and for how many seconds more events are worth waiting for."""
-        after = self._read_state(last_image=before.image)
+        self, before: _State, own_topics: Container[str], max_outage_ms: int | None
+    ) -> tuple[TopicImpact, bool]:
+        """Return the outages so far, and whether no further events are worth waiting for."""
+        after = self._read_state()
         end_ns = clock.monotonic_ns()
         events = events_after(self._logs, self._last_seq)
-        image = after.image
-        assert image is not None
-        setting_of = topic_settings(after.settings, image)
+        assert self._image is not None
+        setting_of = topic_settings(self._options, self._image)
         timeline = Timeline()
         timeline.begin_with(before.snapshot, self._begin_ns, self._last_seq)
         timeline.apply(events)
-        all_losses = find_losses(
-            timeline, before.snapshot, after.snapshot, self._begin_ms, setting_of
-        )
-        losses = [
-            replace(loss, is_left_over=loss.topic in self._left_over)
-            for loss in all_losses
-            if loss.topic not in own_topics
-        ]
-        unreported = set(acks_one_topics) - {loss.topic for loss in losses}
-        losses += find_uncommitted_losses(before.snapshot, after.snapshot, events, unreported)
-        processes = [after.snapshot.coordinator.state, *(it.state for it in after.snapshot.brokers)]
-        will_be_known = set(processes) <= {"running", "starting"} and not timeline.gaps
-        wait_s = OUTCOME_S if will_be_known and not all(it.is_certain for it in losses) else 0.0
         partitions = after.snapshot.partitions
-        # The metadata of `before` proves nothing about the events since then. But without a running
+        # Earlier metadata proves nothing about the events since then. But without a running
         # process, no event can be under way either.
-        is_consistent = image is before.image or timeline.partitions.agrees_with(partitions)
+        is_consistent = not after.has_metadata or timeline.partitions.agrees_with(partitions)
         if timeline.gaps or not is_consistent:
-            # The supervisor remembers which committed records were lost. A loss of uncommitted
-            # records, which acks=1 allows, appears only in the journal.
-            are_known = not acks_one_topics
-            impact = TopicImpact(losses=losses, unknown=MISSING_EVENTS, are_losses_known=are_known)
-            return impact, 0.0 if timeline.gaps else max(wait_s, SETTLE_S)
+            return TopicImpact(unknown=MISSING_EVENTS), bool(timeline.gaps)
 
         outages = []
         failovers_ms = []
@@ -155,22 +179,20 @@ class ImpactWatch:
                 self._report(outage, reason, prevention, counts[outage.partition.topic])
             )
         limits = _describe_limits(events, own_topics, has_faults=has_faults)
-        if any(outage.awaits_failover and not outage.is_over for outage in outages):
-            wait_s = max(wait_s, SETTLE_S)
         impact = TopicImpact(
-            outages=reported,
-            losses=losses,
-            longest_failover_ms=round(max(failovers_ms, default=0)),
-            limits=limits,
+            outages=reported, longest_failover_ms=round(max(failovers_ms, default=0)), limits=limits
         )
-        return impact, wait_s
+        return impact, not any(outage.awaits_failover and not outage.is_over for outage in outages)
 
-    def _read_state(self, last_image: ClusterImage | None = None) -> _State:
-        """`last_image` is used if no process has the metadata."""
+    def _read_state(self) -> _State:
+        """If no process has the metadata, the snapshot has that of the last reading."""
         description = self._connections.control.describe()
         states = [info.state for info in description.processes]
-        image = request_metadata_image(self._connections.bus_client, states) or last_image
-        return _State(build_snapshot(description, image, reports={}), image, description.options)
+        image = request_metadata_image(self._connections.bus_client, states)
+        self._options = description.options
+        self._image = image or self._image
+        snapshot = build_snapshot(description, self._image, reports={})
+        return _State(snapshot, has_metadata=image is not None)
 
     def _report(
         self, outage: PartitionOutage, reason: str, prevention: str, topic_partitions: int

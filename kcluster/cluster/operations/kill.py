@@ -177,7 +177,7 @@ def execute_plan(
                 on_step=on_step,
                 is_silent=plan.is_silent,
             )
-            if result.ahead.lost < 0:
+            if result.ahead.lost == -1:
                 what = f"broker {result.ahead.killed} was not back in sync"
                 why, hint = explain_problems(connections.snapshot())
                 raise TimedOut(f"{what} within {format_duration(timeout_ms)}", why, hint)

@@ -19,15 +19,19 @@ import msgspec
 
 from kcluster.basics import clock
 from kcluster.basics.partitions import TopicPartition
-from kcluster.basics.wording import broker_names, join_with_and, pluralize
+from kcluster.basics.wording import broker_names, join_with_and
+from kcluster.cluster.operations.loss_watch import LossWatch
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.process_lookup import PartitionName, find_partition, leader_of
 from kcluster.core.traces import BecameLeader, IsrExpanded, LogRecovered, TopicDeleted, Truncated
 from kcluster.errors import Unhealthy
 from kcluster.observe.event_traces import is_kind, trace_of
+from kcluster.observe.loss_lists import count_by_partition
+from kcluster.observe.loss_texts import count_lost_records
 from kcluster.supervisor_client.find import connect, recorded_cluster
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
+from kcluster.wire.bus.losses import LedgerReport
 
 AHEAD_MS: Final = 1_000
 """How long the followers are paused before the kill, unless the session timeout is short."""
@@ -53,12 +57,15 @@ class LeaderAheadResult(msgspec.Struct, kw_only=True):
     """The next leader."""
     log_end_offset: int = -1
     """The log end offset of the next leader when it began to lead."""
-    lost: int = -1
-    """The number of records that the old leader truncated after its restart, in all partitions."""
+    lost: int | None = -1
+    """The number of acknowledged records that are lost, in all partitions; None if the ledger
+    cannot tell."""
     recovered_end_offset: int = -1
     """Where the log of the old leader ended when it started again."""
     lost_by_partition: dict[str, int] = {}
     """The parts of `lost`, without the partitions that have lost nothing."""
+    is_upper_bound: bool = False
+    """Whether `lost` may include offsets that are no acknowledged records."""
 
     @property
     def report_lines(self) -> list[str]:
@@ -69,25 +76,29 @@ class LeaderAheadResult(msgspec.Struct, kw_only=True):
         texts = [f"{killed}, which led {tp}, was killed while {others} did not copy from it"]
         if self.leader >= 0:
             texts.append(f"broker {self.leader} leads now; its log ended at {self.log_end_offset}")
-        if self.lost > 0:
-            records = pluralize(self.lost, "record")
+        if self.lost is None:
+            texts.append(f"{killed} is back, but it is unknown whether records are lost")
+        elif self.lost > 0:
+            records = count_lost_records(self.lost, is_upper_bound=self.is_upper_bound)
             text = f"{killed} is back, and has truncated {records} that only it had"
             if self.lost_by_partition.keys() - {str(tp)}:
                 parts = (f"{count:,} in {name}" for name, count in self.lost_by_partition.items())
                 text += f": {join_with_and(parts)}"
             texts.append(text)
             texts.append(
-                "with acks=1 they were acknowledged before the kill, and are lost; with"
-                " acks=all they were not acknowledged"
+                "they were acknowledged with acks=1, and are lost; with acks=all the leader would"
+                " have waited for its followers"
             )
         elif self.lost == 0 and self.leader == self.killed:
             texts[1:] = [f"{killed} leads again, as no follower could take over; nothing is lost"]
         elif self.lost == 0:
             texts.append(
-                f"{killed} is back, and nothing is lost: it had no record that broker"
+                f"{killed} is back, and nothing is lost: it had acknowledged no record that broker"
                 f" {self.leader} lacked"
             )
-            texts.append(f"records are lost only if a producer writes to {tp} during the pause")
+            texts.append(
+                f"records are lost only if a producer writes to {tp} with acks=1 during the pause"
+            )
         return texts
 
 
@@ -128,6 +139,7 @@ def kill_leader_ahead_of_isr(
         next(events)
         restart_ms = RESTART_MS if restart_after_ms is None else restart_after_ms
         kill = c.Kill([leader], SIGKILL, restart_ms, paused=followers, paused_ms=ahead_ms)
+        loss_watch = LossWatch(connections)
         control.run_command(msgspec.structs.replace(kill, is_silent=is_silent))
         result = LeaderAheadResult(
             topic=tp.topic, partition=tp.partition, killed=leader, paused=followers
@@ -149,17 +161,26 @@ def kill_leader_ahead_of_isr(
                     result.log_end_offset = logs[tp].log_end_offset
                     result.recovered_end_offset = logs[tp].recovered_end_offset
                     on_step(result)
-                if logs[event_tp].lost >= 0:
+                if logs[event_tp].is_back:
                     awaited.remove(event_tp)
             elif is_kind(event, TopicDeleted):
                 awaited = {other for other in awaited if other.topic != event.topic}
             if not awaited:
-                lost = {str(it): log.lost for it, log in sorted(logs.items()) if log.lost > 0}
-                result.lost_by_partition = lost
-                result.lost = sum(lost.values())
+                _count_losses(result, loss_watch.read_after_failover())
                 on_step(result)
                 break
         return result
+
+
+def _count_losses(result: LeaderAheadResult, report: LedgerReport) -> None:
+    counts = count_by_partition(report.losses)
+    result.lost_by_partition = {
+        str(TopicPartition(topic, partition)): count
+        for topic, of_topic in sorted(counts.items())
+        for partition, count in sorted(of_topic.items())
+    }
+    result.lost = None if report.unknown else sum(result.lost_by_partition.values())
+    result.is_upper_bound = any(loss.is_upper_bound for loss in report.losses)
 
 
 @dataclass(slots=True)
@@ -170,7 +191,8 @@ class _LedLog:
     leader: int = -1
     log_end_offset: int = -1
     recovered_end_offset: int = -1
-    lost: int = -1
+    is_back: bool = False
+    """Whether the old leader has compared its log with that of the new one, or leads again."""
 
 
 def _events_until(events: Iterator[list[ClusterEvent]], deadline: float) -> Iterator[ClusterEvent]:
@@ -186,16 +208,14 @@ def _apply_event(log: _LedLog, event: ClusterEvent, killed: int) -> bool:
         case BecameLeader() if log.leader < 0 and trace.leader_epoch > log.epoch_before:
             log.leader = event.process
             log.log_end_offset = trace.log_end_offset
-            if log.leader == killed:
-                log.lost = 0
+            log.is_back = log.leader == killed
         case Truncated() if event.process == killed:
-            log.lost = trace.from_offset - trace.to_offset
+            log.is_back = log.leader >= 0
         case LogRecovered() if event.process == killed:
             log.recovered_end_offset = trace.log_end_offset
             return False
         case IsrExpanded() if log.leader >= 0 and killed in trace.isr:
-            # Another process reports this, so it may arrive before the truncation.
-            log.lost = max(0, log.recovered_end_offset - log.log_end_offset)
+            log.is_back = True
         case _:
             return False
     return True

@@ -147,6 +147,7 @@ class HeaderlessToken:
     """A SASL token that a client has sent without a request header, after SaslHandshake version 0.
     It implements `OpenRequest`, so its response is sent in order with the others."""
 
+    acknowledgements = ()
     when_next = None
     mute_ms = 0
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import msgspec
@@ -13,6 +13,7 @@ from kcluster.wire.security import ANONYMOUS
 if TYPE_CHECKING:
     from kcluster.core.broker.fast_path.fetch_template import FetchTemplate
     from kcluster.core.broker.fast_path.produce_template import ProduceTemplate
+    from kcluster.core.ledger.rows import Acknowledgement
     from kcluster.core.turn import RequestOrigin, ResponsePart, Turn
 
 OTHER_BROKER: Final = -1
@@ -32,6 +33,10 @@ class OpenRequest(Protocol):
     @property
     def parts(self) -> list[ResponsePart] | None:
         """The response frame. None while there is no response, empty when there will be none."""
+
+    @property
+    def acknowledgements(self) -> Collection[Acknowledgement]:
+        """The batches that the response acknowledges."""
 
     @property
     def when_next(self) -> Callable[[], None] | None:

@@ -15,7 +15,7 @@ state is dropped when all its requests have their responses.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.quotas.quotas import QuotaMeter
     from kcluster.core.broker.request_log import RequestLog
     from kcluster.core.broker.request_outcomes import RequestOutcomes
+    from kcluster.core.ledger.rows import Acknowledgement
 
 BUS_CLIENT_MS: Final = 10_000
 """How long a client on ZeroMQ counts as connected after its last request."""
@@ -71,6 +72,8 @@ class Call(msgspec.Struct, eq=False):
     afterwards, so that waiting requests do not keep their frames in memory."""
     parts: list[ResponsePart] | None = None
     """The response frame. None while there is no response, empty when there will be none."""
+    acknowledgements: Collection[Acknowledgement] = ()
+    """The batches that the response acknowledges. The ledger gets them only if it is sent."""
     when_next: Callable[[], None] | None = None
     """Called when all earlier requests of the connection have their responses."""
     is_withheld: bool = False
@@ -274,7 +277,10 @@ class ClientConnections:
                 # Reply also when there is no response, because the TCP server counts the requests
                 # of a connection that have no response yet.
                 turn.reply(number, parts, first.mute_ms)
+                turn.acknowledgements += first.acknowledgements
             elif parts:
+                for acknowledgement in first.acknowledgements:
+                    acknowledgement.store()  # Messages are sent before the replies of a turn.
                 turn.send(connection.bus_id, bus.KafkaResponse(), [self._join_frame(parts)])
         if not connection.is_tcp and not connection.held:
             self.by_number.pop(number, None)

@@ -10,7 +10,7 @@ these partitions has a *shard* (`core/coordinators/shard.py`).
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -20,6 +20,7 @@ from kcluster.basics.partitions import OFFSETS_TOPIC, TopicPartition
 from kcluster.core.broker.topic_creation import create_topics
 from kcluster.core.coordinators.id_partitioning import partition_of
 from kcluster.core.coordinators.shard import OnAppended, Shard, ShardLog, ShardPhase
+from kcluster.core.ledger.rows import Acknowledgement, GroupName, Ledger
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.wire.messages.create_topics import (
@@ -52,14 +53,26 @@ class _CommitCallback(msgspec.Struct, eq=False):
         self._done(turn, error)
 
 
+class _AcknowledgedWhenCommitted(msgspec.Struct, eq=False):
+    """Adds a coordinator's batch to the ledger when it is committed. Responses wait for that."""
+
+    _acknowledgement: Acknowledgement
+
+    def on_wait_ended(self, turn: Turn, index: int, error: ErrorCode) -> None:
+        if not error:
+            self._acknowledgement.store()
+
+
 class ReplicaShardLog:
     """The log of a shard: a replica that this broker leads, during one leader epoch.
 
     It implements `core.coordinators.shard.ShardLog`."""
 
-    def __init__(self, pending_work: PendingWork, replica: Replica) -> None:
-        assert replica.leader is not None
+    def __init__(self, pending_work: PendingWork, replica: Replica, ledger: Ledger) -> None:
+        assert replica.leader is not None and replica.log.ledger_row is not None
         self._pending_work = pending_work
+        self._ledger = ledger
+        self._row = replica.log.ledger_row
         self._replica = replica
         self.leader = replica.leader
 
@@ -111,7 +124,15 @@ class ReplicaShardLog:
         appended = replica.log.append_broker_batch(turn, batch, leader.leader_epoch)
         end_offset = appended.last_offset + 1
         self._pending_work.on_leader_append(replica, appended.base_offset, end_offset, batch)
+        acknowledgement = Acknowledgement(
+            self._row, replica.tp, appended.base_offset, end_offset, is_acks_all=True
+        )
+        leader.waiting_for_commit.add(end_offset, _AcknowledgedWhenCommitted(acknowledgement), 0)
         return appended.base_offset
+
+    def note_committing_groups(self, ids: Iterable[str]) -> None:
+        replica = self._replica
+        self._ledger.add_notes(GroupName(replica.topic_id, replica.tp.partition, id) for id in ids)
 
     def when_committed(self, turn: Turn, offset: int, done: OnAppended) -> None:
         if self._replica.leader is not self.leader:
@@ -199,7 +220,9 @@ class CoordinatorTopic[S: Shard](ABC):
             del self.shards[partition]
             old.close(turn)
         if leader is not None:
-            shard = self._new_shard(ReplicaShardLog(self._pending_work, replica))
+            shard = self._new_shard(
+                ReplicaShardLog(self._pending_work, replica, self._state.ledger)
+            )
             self.shards[partition] = shard
             # Load in another turn, because appends of this turn may not be on disk yet.
             turn.call_later(0, partial(self._load_next_part, shard, replica))

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from kcluster.core.broker import replication_quotas
+from kcluster.core.ledger.rows import DeletedTopic
 from kcluster.core.metadata import records
 from kcluster.core.metadata.image import (
     BROKER_RESOURCE,
@@ -67,6 +68,8 @@ class MetadataUpdates(msgspec.Struct, eq=False):
             self._apply_settings(delta, is_full_image=True)
             for replica in self._replica_set.remove_stray_replicas(turn, image):
                 self._roles.end_role(replica, turn)
+                if replica.topic_id in image.deleted_topic_ids:
+                    state.ledger.add_notes([DeletedTopic(replica.topic_id)])
             if is_first_image:
                 self._replica_set.distrust_old_logs(turn, has_old_files=message.has_old_files)
             self._apply_changes(delta, turn)

@@ -25,6 +25,7 @@ import msgspec
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.core import traces
+from kcluster.core.ledger.rows import DeletedTopic, TopicName
 from kcluster.core.log import damage
 from kcluster.core.portions import Portions
 from kcluster.core.replication.follower_progress import NEVER
@@ -109,6 +110,7 @@ class ReplicaRoles(msgspec.Struct, eq=False, dict=True, kw_only=True):
         changed partitions for `apply_queued_changes`."""
         deleted = {topic_id for _, topic_id in delta.topics_deleted}
         if deleted:
+            self._state.ledger.add_notes(DeletedTopic(id) for _, id in delta.topics_deleted)
             for replica in [r for r in self._state.replicas.values() if r.topic_id in deleted]:
                 self.end_role(replica, turn)
                 self._replica_set.delete(replica)
@@ -184,9 +186,28 @@ class ReplicaRoles(msgspec.Struct, eq=False, dict=True, kw_only=True):
         if replica.apply_partition_state(
             turn, self._state.broker_id, state, self._incoming, self._outgoing
         ):
+            if replica.leader is not None and replica.log.ledger_row is None:
+                self._begin_ledger_row(replica)
             self.proposing.pop(replica, None)
             self._pending_work.mark_dirty(replica)
             self._role_changed(replica, turn)
+
+    def _begin_ledger_row(self, replica: Replica) -> None:
+        """Write down with which log this broker begins to lead the partition."""
+        ledger = self._state.ledger
+        log = replica.log
+        ledger.add_notes([TopicName(replica.topic_id, replica.tp.topic)])
+        log.ledger_row = ledger.new_row()
+        log.ledger_row.begin(
+            incarnation=self._state.incarnation,
+            topic_id=replica.topic_id,
+            partition=replica.tp.partition,
+            leader_epoch=replica.leader_epoch,
+            parent_epoch=log.last_epoch,
+            offsets=range(log.log_start_offset, log.log_end_offset),
+            compacted_end=log.compacted_end.offset,
+            is_unsafe=replica.is_loss_announced,
+        )
 
     def delete_reassigned(self, replica: Replica, turn: Turn) -> None:
         """Delete a replica whose partition was moved to other brokers, which have its records."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.basics.partitions import TopicPartition
+from kcluster.core.ledger.rows import Ledger, UnreadLedger
 from kcluster.core.metadata.features import feature_levels
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.wire.offered_apis import offered_apis
@@ -33,6 +34,7 @@ class BrokerState:
         self.apis = offered_apis(settings.like_kafka)
         """The APIs that clients may use, by key."""
         self.files = files
+        self.ledger: Ledger = UnreadLedger()
         self.security = Security()
         self.lag_max_ms = settings.int("replica.lag.time.max.ms")
         self.image = ClusterImage()

@@ -103,11 +103,7 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
         over_tcp = [connection for connection in connections if connection.is_tcp]
         described = list(map(client_usage.describe_connection, over_tcp[-CONNECTIONS_MAX:]))
         closed = list(self._context.connections.closed)
-        acks_one_ms: dict[str, int] = {}
-        for tp, replica in self._state.replicas.items():
-            if replica.acks_one_ms is not None:
-                acks_one_ms[tp.topic] = max(acks_one_ms.get(tp.topic, 0), replica.acks_one_ms)
-        response = monitoring.Connections(message.request, described, closed, acks_one_ms)
+        response = monitoring.Connections(message.request, described, closed)
         turn.send(received.source, response)
 
     def describe_requests(

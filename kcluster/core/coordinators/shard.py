@@ -30,7 +30,7 @@ from __future__ import annotations
 
 import enum
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, Protocol, Self
 
 from kcluster.basics.limits import LIMITS
@@ -95,6 +95,11 @@ class ShardLog(LoadableLog, Protocol):
     def append(self, turn: Turn, batch: bytearray) -> int:
         """Append one record batch, whose header is changed in place. Returns its base offset.
         Raises ApiError when nothing was appended."""
+        ...
+
+    def note_committing_groups(self, ids: Iterable[str]) -> None:
+        """Tell the ledger that these groups have offsets in this log, so that the report of a loss
+        can name them."""
         ...
 
     def when_committed(self, turn: Turn, offset: int, done: OnAppended) -> None:

@@ -18,6 +18,7 @@ import msgspec
 from kcluster.basics.partitions import CompactedEnd, LogHistory, TopicPartition
 from kcluster.config import LogConfig
 from kcluster.core import traces
+from kcluster.core.ledger.rows import Row
 from kcluster.core.log.fsyncs import FsyncTracker
 from kcluster.core.log.leader_epochs import FILE_NAME as EPOCHS_FILE
 from kcluster.core.log.leader_epochs import LeaderEpochs
@@ -105,6 +106,8 @@ class LogState:
         """The partitions of fetch sessions that wait for the next `wake_watchers`."""
         self.last_epoch = -1
         """Leader epoch of the last batch; -1 when the log is empty."""
+        self.ledger_row: Row | None = None
+        """The row of the present leadership; None unless this replica leads."""
         self.failure = ""
         """Why the log accepts no more appends; empty while it does."""
         self.is_damaged = False  # it has lost records, so the next start checks every batch
@@ -255,6 +258,8 @@ class LogState:
         """Note that this log is compacted up to `offset`, which is exclusive."""
         if offset > self.compacted_end.offset:
             self.compacted_end = CompactedEnd(offset, self.epochs.epoch_of(offset - 1))
+            if self.ledger_row is not None:
+                self.ledger_row.note_compaction(offset)
 
     def cancel_compaction(self, turn: Turn) -> None:
         """Cancel a running compaction. Call this before segments are removed or truncated, because

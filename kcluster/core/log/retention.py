@@ -139,6 +139,8 @@ def _is_expired(log: LogState, segment: Segment, turn: Turn) -> bool:
 
 
 def _set_log_start(log: LogState, turn: Turn, offset: int) -> None:
+    if log.ledger_row is not None:
+        log.ledger_row.note_deletion(offset)
     log.log_start_offset = offset
     log.wake_watchers()
     if log.epochs.truncate_from_start(offset):

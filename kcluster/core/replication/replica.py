@@ -73,9 +73,6 @@ class Replica(msgspec.Struct, eq=False):
     kept_notice: traces.Warned | None = None
     """The notice in the broker's status which says that this replica has kept committed records;
     None when there is none."""
-    acks_one_ms: int | None = None
-    """The monotonic time at which this replica, as the leader, last appended a batch with
-    acks=1."""
 
     def __repr__(self) -> str:
         return f"Replica({self.tp})"
@@ -196,6 +193,9 @@ class Replica(msgspec.Struct, eq=False):
         leader = self.leader
         if leader is not None:
             self.leader = None
+            if self.log.ledger_row is not None:
+                self.log.ledger_row.note_end()
+                self.log.ledger_row = None
             outgoing.close_partition(leader)
             leader.waiting_for_write.fail_all(turn, error)
             leader.waiting_for_commit.fail_all(turn, error)

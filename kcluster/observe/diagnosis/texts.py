@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import assert_never
 
 import msgspec
 
 from kcluster.basics.command_hints import command_with_name, runnable
-from kcluster.basics.wording import join_with_and, pluralize, printable
-from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
+from kcluster.basics.wording import join_with_and, printable
 from kcluster.observe.diagnosis.availability import (
     describe_availability,
     partition_names,
@@ -21,8 +20,10 @@ from kcluster.observe.diagnosis.problems import (
     way_back,
 )
 from kcluster.observe.diagnosis.steps import Action, Step
+from kcluster.observe.loss_texts import describe_unknown_losses, summarize_losses
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
 from kcluster.supervisor_client.process_commands import process_names
+from kcluster.wire.bus.losses import Loss
 
 LOSS_WARNING = "this loses the records that the new leaders lack"
 ABORT_WARNING = (
@@ -127,35 +128,18 @@ def describe_silent_brokers(snapshot: ClusterSnapshot) -> Iterator[tuple[int, st
         yield id, text, describe_user_tasks([problem]) or steps
 
 
-def describe_possible_loss(
-    snapshot: ClusterSnapshot, since_ms: int = 0
-) -> Iterator[tuple[str, str]]:
-    """Yield a warning and its command line if partitions have lost acknowledged records, or may
-    have, after the wall clock time `since_ms`."""
-    if (losses := snapshot.possible_losses) is None:
-        lossy = [p for p in snapshot.partitions if p.may_lack_records]
-        end = ""
-    else:
-        lossy = [
-            p for p in snapshot.partitions if losses.get(p.topic, {}).get(p.partition, 0) > since_ms
-        ]
-        end = " (shown until the cluster stops)"
-    counts = {p.tp: snapshot.lost_records.get(p.topic, {}).get(p.partition, 0) for p in lossy}
-    total = sum(counts.values())
-    certain = f"{pluralize(total, 'acknowledged record')} {'is' if total == 1 else 'are'} lost"
-    for what, partitions in (
-        (certain, [partition for partition in lossy if counts[partition.tp]]),
-        ("acknowledged records may be lost", [p for p in lossy if not counts[p.tp]]),
-    ):
-        if partitions:
-            first = min(partitions, key=lambda partition: partition.topic in INTERNAL_TOPICS)
-            text = f"{what} in {partition_names(partitions)}{end}"
-            yield text, command_with_name("why", str(first.tp), f" -c {snapshot.name}")
+def describe_loss_warnings(losses: Iterable[Loss], cluster: str) -> Iterator[tuple[str, str]]:
+    """Yield a warning for each kind of loss, with the command line that explains it."""
+    for text, first in summarize_losses(losses):
+        hint = command_with_name("why", str(first), f" -c {cluster}")
+        yield f"{text} (shown until the cluster stops)", hint
 
 
 def describe_warnings(snapshot: ClusterSnapshot) -> Iterator[tuple[str, str]]:
     """Yield what the user should know although it is no problem, each with a command line."""
-    yield from describe_possible_loss(snapshot)
+    yield from describe_loss_warnings(snapshot.losses, snapshot.name)
+    if snapshot.unknown_losses:
+        yield describe_unknown_losses(snapshot.unknown_losses), restart_hint(snapshot.name)
     if snapshot.changed_packages:
         names = ", ".join(snapshot.changed_packages)
         text = f"the files of {names} have changed since the cluster started"

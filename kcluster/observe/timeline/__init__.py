@@ -2,7 +2,8 @@
 
 `kcluster why`, the TUI, `kill-broker` and the verdicts of loads all learn from the timeline what
 broke, when and why, so they agree. The present state comes from a snapshot, never from the
-timeline. `find_obstacle` decides for both whether a partition takes writes.
+timeline. `find_obstacle` decides for both whether a partition takes writes. Which records are lost
+is known only from the ledger (`core/ledger`).
 
 - Events arrive out of order, except those of one process. So queries go by time, and an event from
   before an interval does not end it.
@@ -18,7 +19,6 @@ intervals   the time from one event to another
 processes   when each process served nobody
 faults      when each fault was active
 partitions  the leaders and ISRs of each partition, and when it took no writes
-losses      which committed records an unclean election or recovery has lost
 victims     the steps of one process, from a kill, a pause or a fault until it has recovered
 outages     which changes belong to which kill, pause or fault
 """

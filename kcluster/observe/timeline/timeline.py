@@ -13,7 +13,6 @@ from kcluster.core import traces as t
 from kcluster.observe import event_traces as e
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.observe.timeline.faults import FaultTimeline
-from kcluster.observe.timeline.losses import LossTimeline
 from kcluster.observe.timeline.outages import OutageTimeline
 from kcluster.observe.timeline.partitions import LeaderAndIsr, PartitionTimeline
 from kcluster.observe.timeline.processes import ProcessTimeline
@@ -32,7 +31,7 @@ the machine has booted. An event that arrives late has an earlier time by both c
 OF_PARTITIONS: Final = frozenset({
     t.Elected, t.IsrShrunk, t.IsrExpanded, t.FirstCommitted, t.Truncated, t.LogReset,
     t.TopicCreated, t.PartitionsAdded, t.TopicDeleted, t.ReassignmentCompleted,
-    t.ReassignmentCancelled, t.BecameLeader, t.BecameFollower, t.Warned, e.LogAtPowerLoss,
+    t.ReassignmentCancelled,
 })  # fmt: skip
 """The kinds of events about partitions that the timeline needs."""
 
@@ -45,7 +44,6 @@ class Timeline:
         self.faults = FaultTimeline(limit)
         self.partitions = PartitionTimeline(self.processes, limit)
         self.outages = OutageTimeline(self.processes, self.partitions)
-        self.losses = LossTimeline(self.processes, self.partitions, limit)
         self.followed: list[Victim] = []
         """Victims that a caller has added. They get all events, also if they are hit again."""
         self.gaps: deque[tuple[ClusterEvent, ClusterEvent]] = deque(maxlen=limit)
@@ -123,7 +121,6 @@ class Timeline:
         elif event.broker != NO_BROKER:
             self.processes.apply(event, trace)
             self._detect_stop(event, trace)
-        self.losses.apply(event, trace)
         self.outages.apply(event, trace, self._known_since_ns)
         for victim in self.followed:
             victim.apply(event, trace, is_cause=True)

@@ -20,6 +20,7 @@ from kcluster.wire.bus.servers import Recovering
 from kcluster.world import platform
 from kcluster.world.descriptors import divide_descriptors
 from kcluster.world.heartbeat_thread import HeartbeatThread
+from kcluster.world.ledger_file import LedgerWriter
 from kcluster.world.resource_shortages import find_shortages
 from kcluster.world.stall_causes import StallReporter
 from kcluster.world.tcp.kafka_server import KafkaServer
@@ -72,6 +73,10 @@ def run(arguments: ServerArguments) -> int:
         stopwatch=time.perf_counter_ns,
         follows_silent_end=arguments.follows_silent_end,
     )
+    try:
+        core.state.ledger = LedgerWriter(Path(arguments.ledger_path), arguments.incarnation)
+    except OSError as error:
+        runtime.write_log(f"cannot open its ledger, so losses are unknown: {error}")
     core.parts.membership.on_registered = server.acceptor.reopen
     # CPU time, because elapsed time would include other programs on a busy machine.
     core.parts.admission.stopwatch = time.thread_time_ns

@@ -81,6 +81,8 @@ class ServerArguments(msgspec.Struct, frozen=True, kw_only=True):
     security: Security = Security()
     security_dir: str = ""
     """The directory with the certificates and keys of the cluster."""
+    ledger_path: str = ""
+    """The file of a broker's ledger, which the supervisor has created."""
     follows_silent_end: bool = False
     """Whether an earlier incarnation died without the controller being told, so that its session
     may not have expired yet."""

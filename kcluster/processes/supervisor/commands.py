@@ -32,6 +32,7 @@ from kcluster.supervisor_client.process_commands import format_process_command, 
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.faults import DiskFault, LinkFault
+from kcluster.wire.bus.losses import FindLosses
 from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.world import process_table
 from kcluster.world.descriptors import require_descriptors
@@ -93,6 +94,8 @@ class CommandHandler:
                 return self.describe()
             case c.Describe() | c.Watch():
                 return self.describe()
+            case FindLosses():
+                return await supervisor.losses.read_all()
             case c.Kill():
                 return await self._kill_processes(command)
             case c.Start():
@@ -175,7 +178,7 @@ class CommandHandler:
                     delayed_until_ms=supervisor.faults.delayed_until_ms.get(id, 0),
                 )
             )
-        possible_losses, lost_records = supervisor.recorder.describe_losses()
+        losses = supervisor.losses.current_losses()
         return c.Description(
             name=cluster.name,
             directory=str(supervisor.workdir.directory),
@@ -195,8 +198,8 @@ class CommandHandler:
             registry=supervisor.registry.status() if supervisor.registry is not None else None,
             packages=self.installation.changes,
             broker_session_ms=cluster.broker_session_ms,
-            possible_losses=possible_losses,
-            lost_records=lost_records,
+            losses=losses,
+            unknown_losses=supervisor.losses.unknown,
         )
 
     # --- commands -------------------------------------------------------------------------

@@ -4,7 +4,7 @@
     starts, ends, commands ------+--> EventRecorder --> journal on disk, and following clients
 
 No server depends on these events. The supervisor learns from them which logs have failed, and
-which partitions may have lost acknowledged records.
+which elections were unclean.
 """
 
 from __future__ import annotations
@@ -19,11 +19,8 @@ from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
 from kcluster.basics.wording import printable
 from kcluster.core import traces as t
 from kcluster.observe.event_texts import describe_trace
-from kcluster.observe.event_traces import EventTrace, SupervisorTrace
-from kcluster.observe.timeline.losses import LossTimeline
-from kcluster.observe.timeline.partitions import PartitionTimeline
-from kcluster.observe.timeline.processes import ProcessTimeline
-from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
+from kcluster.observe.event_traces import SupervisorTrace
+from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.monitoring import refusal_key
 
 CONTROLLER_DECISIONS = (t.IsrShrunk, t.IsrExpanded, t.IsrRefused)
@@ -33,11 +30,6 @@ decision, and those repetitions are left out."""
 REFUSALS_MAX = 200
 """How many refusals are remembered, so that the same refusals of further brokers are left out."""
 
-INTERVALS_MAX = 32
-"""How much of the past of each process and partition is kept to find losses."""
-
-ByPartition = dict[str, dict[int, int]]
-
 
 class EventRecorder:
     def __init__(self, next_seq: int, on_events: Callable[[Sequence[ClusterEvent]], None]) -> None:
@@ -46,7 +38,6 @@ class EventRecorder:
         self.next_seq = next_seq
         self.counts: Counter[str] = Counter()
         """Number of events of each kind since the supervisor started."""
-        self.forget_losses()
         self._on_events = on_events
         self._refusals: deque[tuple[str, str]] = deque(maxlen=REFUSALS_MAX)
 
@@ -76,7 +67,6 @@ class EventRecorder:
             broker=broker,
             fields=msgspec.to_builtins(trace),
         )
-        self._track_losses(action, trace)
         self._publish_events([action])
 
     def add_traces(
@@ -124,32 +114,8 @@ class EventRecorder:
                     fields=fields,
                 )
             )
-            self._track_losses(events[-1], trace)
         if events:
             self._publish_events(events)
-
-    def forget_losses(self) -> None:
-        self._processes = ProcessTimeline(INTERVALS_MAX)
-        self._partitions = PartitionTimeline(self._processes, INTERVALS_MAX)
-        self._losses = LossTimeline(self._processes, self._partitions, INTERVALS_MAX)
-
-    def _track_losses(self, event: ClusterEvent, trace: EventTrace) -> None:
-        if event.topic:
-            self._partitions.apply(trace, event.monotonic_ns)
-        elif event.broker != NO_BROKER:
-            self._processes.apply(event, trace)
-        self._losses.apply(event, trace)
-
-    def describe_losses(self) -> tuple[ByPartition, ByPartition]:
-        """Return `possible_losses` and `lost_records` of `ClusterSnapshot`. The metadata forgets a
-        loss with a full ISR."""
-        times_ms: ByPartition = {}
-        counts: ByPartition = {}
-        for (topic, partition), losses in self._losses.losses().items():
-            times_ms.setdefault(topic, {})[partition] = losses[-1].at_ms
-            if count := sum(len(loss.offsets or ()) for loss in losses):
-                counts.setdefault(topic, {})[partition] = count
-        return times_ms, counts
 
     def _publish_events(self, events: Sequence[ClusterEvent]) -> None:
         self.counts.update(event.event for event in events)

@@ -204,7 +204,6 @@ class SnapshotCommands:
             supervisor.record_event(Restored(), text, supervisor.processes[COORDINATOR])
             await self._kill_all_processes()
             files.commit_restore(directory, kept_topics=expired)
-            supervisor.recorder.forget_losses()
             ended = snapshot.ended
             self._restore_brokers(snapshot)
         except (OSError, CorruptLogError) as error:

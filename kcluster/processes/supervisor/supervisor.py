@@ -47,6 +47,7 @@ from kcluster.processes.servers.zygote import ENTRIES
 from kcluster.processes.supervisor.compactors import EXIT_NOT_STARTED, CompactorPool
 from kcluster.processes.supervisor.event_recorder import EventRecorder
 from kcluster.processes.supervisor.faults import FaultRegistry
+from kcluster.processes.supervisor.loss_monitor import LossMonitor
 from kcluster.processes.supervisor.metadata_requests import MetadataRequests
 from kcluster.processes.supervisor.registry_process import RegistryProcess
 from kcluster.processes.supervisor.server_process import ServerProcess
@@ -124,6 +125,12 @@ class Supervisor:
         self.journal = Journal(workdir.directory / "logs", workdir.cluster.first_id)
         self.on_events: Callable[[Sequence[ClusterEvent]], None] = lambda events: None
         self.recorder = EventRecorder(self.journal.next_seq, self._store_events)
+        self.losses = LossMonitor(
+            directory=workdir.directory,
+            processes=self.processes,
+            record_event=lambda trace, text, tp: self.record_event(trace, text, tp=tp),
+            loop=loop,
+        )
         self.faults = FaultRegistry(
             processes=self.processes,
             waiters=self.waiters,
@@ -144,6 +151,7 @@ class Supervisor:
         """Start all processes except those whose ids are in `skipped_ids`, and wait until clients
         can write. Raises StartFailed."""
         deadline = monotonic_ms() + timeout_ms
+        self.losses.begin()
         for process in self.processes.values():
             process.silent_end_ms = 0  # a restored cluster waits for no session
         started = [process for id, process in self.processes.items() if id not in skipped_ids]
@@ -192,6 +200,7 @@ class Supervisor:
         self._kill_all()
         await self.wait_for_exit(self.processes)
         await self.compactors.wait_for_exit(self.processes)
+        await self.losses.catch_up()  # The journal keeps the losses for `kcluster why`.
         return late_ids
 
     def running_brokers(self) -> list[ServerProcess]:
@@ -218,6 +227,8 @@ class Supervisor:
         # The broker recovers its logs, so no compactor may still work in its directory.
         await self.compactors.wait_for_exit([process.id])
         await self.await_power_loss(process.id)
+        if process.id != COORDINATOR:
+            self.losses.before_launch(process.id)
         arguments = self.server_arguments(process)
         entry = ENTRIES["coordinator" if process.id == COORDINATOR else "broker"]
         process.fork_is_risky = self._spawner.fork_is_risky
@@ -241,6 +252,7 @@ class Supervisor:
 
     def _record_ready(self, process: ServerProcess) -> None:
         """Record that the process is ready, once it has sent `Ready` and its pid is known."""
+        self.losses.on_ready(process)
         self.record_event(e.Ready(), "ready", process)
         self.on_ready(process)
         self.waiters.notify_change(process.id)
@@ -269,6 +281,7 @@ class Supervisor:
             cluster_id=cluster.cluster_id,
             security=cluster.security,
             security_dir=str(self.workdir.security_dir),
+            ledger_path=str(self.losses.path_of(process.id)) if broker is not None else "",
             follows_silent_end=process.silent_end_ms > 0,
             is_ephemeral=cluster.is_ephemeral,
         )
@@ -407,6 +420,7 @@ class Supervisor:
 
         The process does not start again before its files are damaged. The caller kills the
         process."""
+        self.losses.on_power_loss(process)
         self._power_losses[process.id] = self._loop.create_task(self._drop_unsynced_data(process))
 
     async def _drop_unsynced_data(self, process: ServerProcess) -> None:
@@ -565,6 +579,7 @@ class Supervisor:
 
     def _store_events(self, events: Sequence[ClusterEvent]) -> None:
         self.journal.append(events)
+        self.losses.on_events(events)
         for event in events:
             if e.is_kind(event, traces.LogOffline):
                 process = self.processes.get(event.process)

@@ -22,6 +22,7 @@ from kcluster.config.releases import LIKE_KAFKA
 from kcluster.errors import UsageError
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.faults import ActiveFault, Fault
+from kcluster.wire.bus.losses import NO_LEDGER, FindLosses, LedgerReport, Loss
 from kcluster.wire.bus.servers import ProcessState, ProcessStateName
 from kcluster.wire.security import Security
 
@@ -303,6 +304,7 @@ OrdinaryCommand = (
     | SetFault
     | Heal
     | DescribeFault
+    | FindLosses
     | AddBroker
     | RemoveBroker
     | SaveSnapshot
@@ -404,10 +406,10 @@ class Description(msgspec.Struct, frozen=True, tag=True):
     packages: PackageChanges = PackageChanges()
     broker_session_ms: int = 0
     fault_ended_ms: int = 0
-    possible_losses: dict[str, dict[int, int]] | None = None
-    """See `ClusterSnapshot.possible_losses`."""
-    lost_records: dict[str, dict[int, int]] = {}
-    """See `ClusterSnapshot.lost_records`."""
+    losses: list[Loss] = []
+    """The losses of the existing topics since the cluster was started or restored."""
+    unknown_losses: str = NO_LEDGER
+    """Why there may be further losses; empty if the ledger is complete."""
 
     @property
     def like_kafka(self) -> str:
@@ -478,7 +480,7 @@ class NewEvents(msgspec.Struct, frozen=True, tag="Told"):
     the journal may have those events."""
 
 
-Response = Description | Done | Refused | ClockAdvanced | NewEvents | Working
+Response = Description | Done | Refused | ClockAdvanced | NewEvents | Working | LedgerReport
 
 
 class NumberedRequest(msgspec.Struct, frozen=True, array_like=True):

@@ -259,9 +259,6 @@ class Connections(msgspec.Struct, frozen=True, tag=True):
     connections: list[ClientConnection]
     closed: list[ClientConnection] = []
     """The last connections that have ended after a Produce request."""
-    acks_one_ms: dict[str, int] = {}
-    """For each topic, the monotonic time at which the broker last appended a batch with acks=1. The
-    batches of clients on ZeroMQ count, too."""
 
 
 class DescribeRequests(msgspec.Struct, frozen=True, tag=True):

@@ -34,6 +34,7 @@ import msgspec
 
 from kcluster.core.broker import replica_lookup
 from kcluster.core.broker.advertised_addresses import leader_endpoints
+from kcluster.core.ledger.rows import Acknowledgement
 from kcluster.core.log.partition_log import LogAppendInfo
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.core.purgatory import Waiter
@@ -82,6 +83,8 @@ class DelayedProduce(Waiter):
     """For each batch whose outcome is known, its offsets or the response that refuses it."""
     waiting: dict[int, LogAppendInfo] = msgspec.field(default_factory=dict)
     """The offsets of the other batches."""
+    acknowledgements: dict[int, Acknowledgement] = msgspec.field(default_factory=dict)
+    """For each batch that is in the log, what the ledger gets if its outcome is a success."""
 
     def on_wait_ended(self, turn: Turn, index: int, error: ErrorCode) -> None:
         waiting = self.waiting
@@ -107,10 +110,18 @@ Respond = Callable[[DelayedProduce, "Turn"], None]
 
 
 def respond(delayed: DelayedProduce, turn: Turn) -> None:
+    call = delayed.call
+    fault = call.faulty_response
+    call.acknowledgements = [
+        acknowledgement
+        for index, acknowledgement in delayed.acknowledgements.items()
+        if type(delayed.outcomes[index]) is LogAppendInfo
+        if fault is None or not fault.error_for(*acknowledgement.tp)
+    ]
     response = _build_response(delayed)
-    if delayed.call.header.api_version >= 10:
-        _add_current_leaders(delayed.broker, delayed.call, response)
-    delayed.call.respond(turn, response)
+    if call.header.api_version >= 10:
+        _add_current_leaders(delayed.broker, call, response)
+    call.respond(turn, response)
 
 
 def handle(
@@ -223,8 +234,11 @@ def _append_batch(
     if not appended.is_duplicate:
         pending_work = delayed.broker.pending_work
         pending_work.on_leader_append(replica, appended.base_offset, end_offset, records)
-    if acks == 1:
-        replica.acks_one_ms = turn.now_ms
+    row = replica.log.ledger_row
+    assert row is not None
+    delayed.acknowledgements[index] = Acknowledgement(
+        row, replica.tp, appended.base_offset, end_offset, acks == ALL, appended.is_duplicate
+    )
     if acks == ALL and end_offset > replica.log.high_watermark:
         leader.waiting_for_commit.add(end_offset, delayed, index)
         delayed.waiting[index] = appended

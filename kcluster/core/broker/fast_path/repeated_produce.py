@@ -99,6 +99,7 @@ def _respond(template: ProduceTemplate, delayed: produce.DelayedProduce, turn: T
         template.after_numbers,
     )
     call.parts = [frame]
+    call.acknowledgements = (delayed.acknowledgements[0],)
     delayed.broker.connections.send_ready_responses(turn, call)
 
 

@@ -75,6 +75,7 @@ class GroupShard(GroupTable):
                     self, group, turn, "the group has too many members"
                 )
         self._purge_deleted_topic_offsets(turn)
+        self.log.note_committing_groups(id for id, group in self.groups.items() if group.offsets)
         count = len(self.groups)
         if self.shares is not None:
             from kcluster.core.coordinators.groups.share import members  # noqa: PLC0415 - rare
@@ -161,6 +162,7 @@ class GroupShard(GroupTable):
         ]
         if producer is not None and self._pending_offsets >= LIMITS.pending_offsets_per_shard:
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "too many offsets in transactions")
+        self.log.note_committing_groups([group.id])
         base_offset = self.append(turn, batch, done, producer)
         for index, (partition, entry) in enumerate(entries.items()):
             written = msgspec.structs.replace(entry, log_offset=base_offset + index)

@@ -23,10 +23,9 @@ from kcluster.client_core.operations import EARLIEST
 from kcluster.client_core.results import SHARE
 from kcluster.core.traces import PartitionsAdded, TopicDeleted
 from kcluster.errors import KclusterError
-from kcluster.observe.clients import client_text, producer_connections
+from kcluster.observe.clients import client_text
 from kcluster.observe.event_traces import PowerLost, is_kind
 from kcluster.observe.leaderships import is_unsafe_election
-from kcluster.observe.topic_impact import is_users_topic
 from kcluster.wire.records.batches import read_records
 
 if TYPE_CHECKING:
@@ -73,7 +72,6 @@ class ProducerConnectionWatcher:
         self.connections: dict[tuple[int, int, int], ClientConnection] = {}
         """The producers' connections, by broker id, connection number, and time of the first
         record."""
-        self._acks_one_topics: set[str] = set()
         self.ends: dict[TopicPartition, int] = {}
         self.commits: set[Hazard] = set()
         with contextlib.suppress(KclusterError):
@@ -92,33 +90,19 @@ class ProducerConnectionWatcher:
         self._is_over.set()
         self._thread.join()
 
-    def topics_with_acks_one(self) -> set[str]:
-        """Return the user's topics that any client, on TCP or ZeroMQ, has written to with acks=1
-        since this object was created."""
-        self._ask_brokers()
-        return set(filter(is_users_topic, self._acks_one_topics.copy()))
-
     def _poll(self) -> None:
         while not self._is_over.wait(POLL_S):
             self._ask_brokers()
 
     def _ask_brokers(self) -> None:
         try:
-            by_broker = self._cluster._poll_connections()
+            connections = self._cluster.producer_connections()
         except KclusterError:
             return
-        for response in by_broker.values():
-            for topic, at_ms in response.acks_one_ms.items():
-                if at_ms >= self.since_ms:
-                    self._acks_one_topics.add(topic)
-        for key, connection in producer_connections(by_broker).items():
+        for key, connection in connections.items():
             has_room = key in self.connections or len(self.connections) < CONNECTIONS_MAX
             if has_room and connection.first_write_ms >= self.since_ms:
                 self.connections[key] = connection
-                # A broker forgets the time of a write when it removes the replica, but it still
-                # lists the TCP connection.
-                if connection.acks == 1:
-                    self._acks_one_topics.update(connection.writes_to)
 
 
 def find_hazards(cluster: Cluster, watch: ProducerConnectionWatcher | None = None) -> list[Hazard]:

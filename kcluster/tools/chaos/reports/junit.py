@@ -123,8 +123,7 @@ def _test_cases(report: LoadReport) -> Iterator[JUnitCase]:
     if report.other_topics is not None:
         yield _impact_case(LOSSES, describe_losses(report.other_topics, is_wide=True))
         yield _impact_case(OUTAGES, describe_outages(report.other_topics, is_wide=True))
-    losses = report.other_topics.losses if report.other_topics is not None else []
-    has_doubts = any(loss.is_of_user and not loss.is_certain for loss in losses)
+    has_doubts = report.other_topics is not None and report.other_topics.has_doubts
     if "incomplete" in (report.verdict, report.load_verdict) or has_doubts:
         yield JUnitCase(COMPLETE, "error", [verdict_sentence(report), *report.notes])
     else:

@@ -161,8 +161,7 @@ def run_scenario(
         )
         load.stop_and_drain()
         report = load.check_and_report(end.at_ms, has_program=program is not None, is_final=False)
-        acks_one_topics = watch.topics_with_acks_one() if watch else set()
-        impact = impact_watch.examine([TOPIC], options.max_outage_ms, acks_one_topics)
+        impact = impact_watch.examine([TOPIC], options.max_outage_ms)
         report = _with_step_results(report, steps, len(scenario.steps), has_lasted=has_lasted)
         if program is not None:
             report = with_program_result(

@@ -60,6 +60,9 @@ class FakeShardLog:
         if producer.id in self.refused_producers:
             raise ApiError(self.refused_producers[producer.id])
 
+    def note_committing_groups(self, ids) -> None:
+        pass
+
     def append(self, turn: Turn, batch: bytearray) -> int:
         if self.deposed:
             raise ApiError(self.deposed)
