@@ -112,9 +112,7 @@ class Failover:
             if tp in victim.unled and state.leader != NO_LEADER and is_other:
                 victim.unled.remove(tp)
                 victim.elected_ns[tp] = now_ns
-        out = _partitions_outside_isr(victim.id, image)
-        victim.back_ns |= dict.fromkeys(victim.out - out, now_ns)
-        victim.out = out
+        victim.replace_out(_partitions_outside_isr(victim.id, image), now_ns)
 
     def is_reached(self, stage: str) -> bool:
         return all(_has_reached(victim, stage) for victim in self.victims.values())

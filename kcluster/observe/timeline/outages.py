@@ -10,7 +10,7 @@ outage of its process, or else the newest fault that affects it.
 
 from __future__ import annotations
 
-from collections import deque
+from collections import defaultdict, deque
 from typing import Final, NamedTuple
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
@@ -80,10 +80,13 @@ class PartitionDowntimes:
         """Since when each partition is in the state, by the monotonic clock in ns."""
         self.longest_ns = 0
         """The longest time of a partition that has left the state."""
+        self._by_topic: defaultdict[str, set[TopicPartition]] = defaultdict(set)
+        """Includes the keys of `open`, so that deleting a topic visits only its own partitions."""
 
     def begin(self, tp: TopicPartition, at_ns: int) -> None:
         self.partitions.add(tp)
         self.open.setdefault(tp, at_ns)
+        self._by_topic[tp.topic].add(tp)
 
     def end(self, tp: TopicPartition, at_ns: int) -> bool:
         """Record that the partition has left the state, and return whether it was in it."""
@@ -91,6 +94,13 @@ class PartitionDowntimes:
         if since_ns is not None:
             self.longest_ns = max(self.longest_ns, at_ns - since_ns)
         return since_ns is not None
+
+    def end_all(self, at_ns: int, topic: str | None) -> bool:
+        """Like `end`, for all partitions or for those of one topic."""
+        count = len(self.open)
+        for tp in list(self.open) if topic is None else self._by_topic.pop(topic, ()):
+            self.end(tp, at_ns)
+        return len(self.open) < count
 
 
 class FirstWriteAfterElection(NamedTuple):
@@ -158,8 +168,7 @@ class Outage:
     def end_downtimes(self, at_ns: int, topic: str | None = None) -> None:
         """End the downtimes of all partitions, or of those of one topic."""
         for downtimes in (self.without_leader, self.below_min_isr):
-            for tp in [tp for tp in downtimes.open if topic in (None, tp.topic)]:
-                downtimes.end(tp, at_ns)
+            if downtimes.end_all(at_ns, topic):
                 self.facts.clear()
 
     @property
@@ -207,6 +216,8 @@ class OutageTimeline:
         self._last: ClusterSnapshot | None = None
         self._min_isrs: dict[TopicPartition, int] | None = None
         """`min.insync.replicas` of each partition in `_last`; None until an event needs it."""
+        self._busy: set[TopicPartition] | None = None
+        """The result of `_busy_partitions` for `_last`; None until an outage needs it."""
 
     @property
     def current(self) -> Outage | None:
@@ -224,6 +235,7 @@ class OutageTimeline:
         """Take the state after the last event, which has what no event says."""
         self._last = snapshot
         self._min_isrs = None
+        self._busy = None
         if not self._snapshots or snapshot.at_ms - self._snapshots[-1].at_ms >= BEFORE_MS:
             self._snapshots.append(snapshot)
         active = {fault.number for fault in snapshot.faults}
@@ -439,7 +451,7 @@ class OutageTimeline:
             if outage.is_over and event.monotonic_ns - outage.last.monotonic_ns > WRITES_NS:
                 continue
             for victim in outage.victims.values():
-                if victim.apply(event, trace, is_cause=False):
+                if victim.awaits_first_write(tp) and victim.apply(event, trace, is_cause=False):
                     elected_ns = victim.elected_ns.get(tp, event.monotonic_ns)
                     if any(o is not outage and o.has_effect_after(elected_ns) for o in self.recent):
                         outage.disturbed.add(tp)
@@ -459,14 +471,20 @@ class OutageTimeline:
         traffic."""
         if self._last is None or self._snapshots[0] is self._last:
             return None
-        before = _log_end_offsets(self._snapshots[0])
-        grown = {
-            tp: end - before.get(tp, 0)
-            for tp, end in _log_end_offsets(self._last).items()
-            if not tp.topic.startswith("__")
-        }
-        most = max(grown.values(), default=0)
-        return {tp for tp, records in grown.items() if records and records >= most / BUSY}
+        if self._busy is None:
+            self._busy = _find_busy_partitions(self._snapshots[0], self._last)
+        return self._busy
+
+
+def _find_busy_partitions(earlier: ClusterSnapshot, later: ClusterSnapshot) -> set[TopicPartition]:
+    before = _log_end_offsets(earlier)
+    grown = {
+        tp: end - before.get(tp, 0)
+        for tp, end in _log_end_offsets(later).items()
+        if not tp.topic.startswith("__")
+    }
+    most = max(grown.values(), default=0)
+    return {tp for tp, records in grown.items() if records and records >= most / BUSY}
 
 
 def _log_end_offsets(snapshot: ClusterSnapshot) -> dict[TopicPartition, int]:

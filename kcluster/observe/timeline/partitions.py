@@ -6,9 +6,9 @@ intervals of the processes as well.
 
 from __future__ import annotations
 
-import heapq
 import itertools
-from collections import deque
+from bisect import bisect_right
+from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeAlias
@@ -17,7 +17,7 @@ from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core import traces as t
 from kcluster.observe.event_traces import EventTrace
-from kcluster.observe.timeline.processes import ProcessTimeline
+from kcluster.observe.timeline.processes import Absence, ProcessTimeline
 from kcluster.observe.write_obstacles import ImpairedBrokers, Obstacle, find_obstacle
 
 if TYPE_CHECKING:  # The supervisor uses this module, and builds no snapshots.
@@ -41,6 +41,9 @@ FENCING_CAUSES: Final = (
     t.ControllerCause.BROKER_RESTARTED,
 )
 """The causes of the changes with which the coordinator replaces a broker that is down."""
+
+NEVER_NS: Final = 2**63
+"""A monotonic time that is later than that of any event."""
 
 
 @dataclass(slots=True)
@@ -122,12 +125,16 @@ class PartitionTimeline:
         self._processes = processes
         self._limit = limit
         self._states: dict[TopicPartition, deque[LeaderAndIsr]] = {}
+        self._by_topic: defaultdict[str, set[TopicPartition]] = defaultdict(set)
+        """The keys of `_states`, so that deleting a topic visits only its own partitions."""
 
     def begin(self, tp: TopicPartition, state: LeaderAndIsr) -> None:
         self._states[tp] = deque([state], self._limit)
+        self._by_topic[tp.topic].add(tp)
 
     def forget(self) -> None:
         self._states.clear()
+        self._by_topic.clear()
 
     def apply(self, trace: EventTrace, at_ns: int) -> None:
         match trace:
@@ -136,9 +143,8 @@ class PartitionTimeline:
                 for index in range(first, trace.partitions):
                     self.begin(TopicPartition(trace.topic, index), LeaderAndIsr(at_ns))
             case t.TopicDeleted():
-                self._states = {
-                    tp: it for tp, it in self._states.items() if tp.topic != trace.topic
-                }
+                for tp in self._by_topic.pop(trace.topic, ()):
+                    del self._states[tp]
             case t.Elected():
                 states = self._add_state(trace, at_ns, trace.cause)
                 # No event has the first leader and ISR, but the first change of each names them.
@@ -194,10 +200,7 @@ class PartitionTimeline:
     def outages(self, partitions: Iterable[PartitionStatus], end_ns: int) -> list[PartitionOutage]:
         """Return all outages of partitions that agree with the timeline, also ordinary failovers.
         `end_ns` ends those that still last."""
-        impairments = []
-        for at_ns, absences in self._processes.absences():
-            unconfirmed = {id for id, state in absences.items() if state == "unconfirmed"}
-            impairments.append((at_ns, ImpairedBrokers(absences.keys() - unconfirmed, unconfirmed)))
+        impairments = _Impairments(self._processes)
         outages = []
         for partition in partitions:
             changes = list(_changes(partition, self._states.get(partition.tp, ()), impairments))
@@ -220,35 +223,71 @@ class _Change(NamedTuple):
     cause: str
 
 
+class _Impairments:
+    """Looks up which processes served nobody at a time, and when that changed next."""
+
+    def __init__(self, processes: ProcessTimeline) -> None:
+        self._times_ns: list[int] = []
+        self._brokers = [ImpairedBrokers(set(), set())]
+        """The state before the first of `_times_ns`, and then the state from each of them on."""
+        self._times_ns_by_id: defaultdict[int, list[int]] = defaultdict(list)
+        before: dict[int, Absence] = {}
+        for at_ns, absences in processes.absences():
+            unconfirmed = {id for id, state in absences.items() if state == "unconfirmed"}
+            self._times_ns.append(at_ns)
+            self._brokers.append(ImpairedBrokers(absences.keys() - unconfirmed, unconfirmed))
+            for id, _ in absences.items() ^ before.items():
+                self._times_ns_by_id[id].append(at_ns)
+            before = absences
+
+    def at(self, at_ns: int) -> ImpairedBrokers:
+        """Return the state after all changes up to and including this time."""
+        return self._brokers[bisect_right(self._times_ns, at_ns)]
+
+    def next_change_ns(self, after_ns: int) -> int:
+        """Return when any process changed its state next, or NEVER_NS."""
+        return _first_after(self._times_ns, after_ns)
+
+    def next_change_of_ns(self, ids: Iterable[int], after_ns: int) -> int:
+        """Return when one of these processes changed its state next, or NEVER_NS."""
+        return min(_first_after(self._times_ns_by_id[id], after_ns) for id in ids)
+
+
+def _first_after(times_ns: Sequence[int], after_ns: int) -> int:
+    index = bisect_right(times_ns, after_ns)
+    return times_ns[index] if index < len(times_ns) else NEVER_NS
+
+
 def _changes(
-    partition: PartitionStatus,
-    states: Sequence[LeaderAndIsr],
-    impairments: Sequence[tuple[int, ImpairedBrokers]],
+    partition: PartitionStatus, states: Sequence[LeaderAndIsr], impairments: _Impairments
 ) -> Iterator[_Change]:
-    """Yield the condition of a partition at each time at which it or a process has changed."""
-    state = None
-    brokers = ImpairedBrokers(set(), set())
-    timed_states = ((state.begin_ns, state) for state in states)
-    merged: Iterable[tuple[int, LeaderAndIsr | ImpairedBrokers]]
-    merged = heapq.merge(impairments, timed_states, key=lambda item: item[0])
-    # One decision has several events with the same time. Only its result counts.
-    for at_ns, items in itertools.groupby(merged, key=lambda item: item[0]):
-        for _, item in items:
-            if isinstance(item, LeaderAndIsr):
-                state = item
+    """Yield the condition of a partition at each time at which it may have changed. While the
+    partition takes writes, only its leader and the members of its ISR can change that."""
+    for state, following in itertools.pairwise([*states, LeaderAndIsr(NEVER_NS)]):
+        at_ns = state.begin_ns
+        # One decision has several events with the same time. Only its result counts.
+        while at_ns < following.begin_ns:
+            condition = find_condition(partition, state, impairments.at(at_ns))
+            yield _Change(at_ns, condition, state.cause if at_ns == state.begin_ns else "")
+            if condition is None:
+                leader, isr = _leader_and_isr(partition, state)
+                at_ns = impairments.next_change_of_ns({leader, *isr}, at_ns)
             else:
-                brokers = item
-        if state is not None:
-            cause = state.cause if state.begin_ns == at_ns else ""
-            yield _Change(at_ns, find_condition(partition, state, brokers), cause)
+                at_ns = impairments.next_change_ns(at_ns)
+
+
+def _leader_and_isr(partition: PartitionStatus, state: LeaderAndIsr) -> tuple[int, list[int]]:
+    """What no event has named has never changed, so the present state of the partition has it."""
+    leader = partition.leader if state.leader is None else state.leader
+    isr = partition.isr if state.isr is None else state.isr
+    return leader, isr
 
 
 def find_condition(
     partition: PartitionStatus, state: LeaderAndIsr, brokers: ImpairedBrokers
 ) -> Condition | None:
     """Return what keeps the partition from taking writes in this state, or None."""
-    leader = partition.leader if state.leader is None else state.leader
-    isr = partition.isr if state.isr is None else state.isr
+    leader, isr = _leader_and_isr(partition, state)
     obstacle = find_obstacle(leader, isr, partition.capped_min_isr, brokers)
     if obstacle is None:
         return None

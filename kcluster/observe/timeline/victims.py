@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from dataclasses import dataclass, field
 from typing import Final, Literal, TypeAlias
 
@@ -49,6 +50,15 @@ class Victim:
     """The partitions to whose ISR the broker has to return."""
     back_ns: dict[TopicPartition, int] = field(default_factory=dict)
     """When it returned to the other ISRs."""
+    _by_topic: defaultdict[str, set[TopicPartition]] = field(
+        default_factory=lambda: defaultdict(set), init=False, repr=False
+    )
+    """Each partition that has been in `unled` or `out`, and so each in `elected_ns`. Deleting a
+    topic visits only its own partitions. Only methods of this class may add to the two sets."""
+
+    def __post_init__(self) -> None:
+        for tp in self.unled | self.out | self.elected_ns.keys():
+            self._by_topic[tp.topic].add(tp)
 
     def apply(self, event: ClusterEvent, trace: e.EventTrace, *, is_cause: bool) -> bool:
         """Apply any event, and return whether it is a step of this victim in a partition.
@@ -68,9 +78,9 @@ class Victim:
                     self.back_ns[tp] = at_ns
                 return True
             case t.IsrShrunk() if is_cause and self.id in trace.before and self.id not in trace.isr:
-                self.out.add(tp)
+                self._add_out(tp)
                 return True
-            case t.FirstCommitted() if tp not in self.written_ns:
+            case t.FirstCommitted() if self.awaits_first_write(tp):
                 # This event may arrive before that of the election.
                 is_early = tp in self.unled and event.process != self.id and at_ns > self.begun_ns
                 if is_early or 0 < self.elected_ns.get(tp, 0) <= at_ns:
@@ -79,15 +89,33 @@ class Victim:
             case t.ReassignmentCompleted() | t.ReassignmentCancelled() if self.id in trace.gone:
                 self.out.discard(tp)
             case t.TopicDeleted():
-                for other in self.unled | self.out | self.elected_ns.keys():
-                    if other.topic == event.topic:
-                        self.forget_partition(other)
+                for deleted in self._by_topic.pop(event.topic, ()):
+                    self.forget_partition(deleted)
         return False
+
+    def awaits_first_write(self, tp: TopicPartition) -> bool:
+        """Whether the broker led the partition, and no new leader has committed a record yet."""
+        return tp not in self.written_ns and (tp in self.elected_ns or tp in self.unled)
+
+    def replace_out(self, out: set[TopicPartition], at_ns: int) -> None:
+        """Record that the broker is outside the ISRs of exactly these partitions at this time."""
+        self.back_ns |= dict.fromkeys(self.out - out, at_ns)
+        self.out.clear()
+        for tp in out:
+            self._add_out(tp)
 
     def forget_partition(self, tp: TopicPartition) -> None:
         self.unled.discard(tp)
         self.out.discard(tp)
         self.elected_ns.pop(tp, None)
+
+    def _add_unled(self, tp: TopicPartition) -> None:
+        self.unled.add(tp)
+        self._by_topic[tp.topic].add(tp)
+
+    def _add_out(self, tp: TopicPartition) -> None:
+        self.out.add(tp)
+        self._by_topic[tp.topic].add(tp)
 
     def _on_process_event(self, event: ClusterEvent, trace: e.EventTrace) -> None:
         at_ns = event.monotonic_ns
@@ -124,14 +152,14 @@ class Victim:
         if trace.leader == self.id and self.kind in EXITS and not self.fenced_ns:
             # The controller did not know yet that the broker was dead, so it will elect another.
             self.elected_ns.pop(tp, None)
-            self.unled.add(tp)
+            self._add_unled(tp)
             return False
         if at_ns < self.begun_ns:
             self.unled.discard(tp)
             return False
         has_lost = is_cause and trace.before == self.id and not self.returned_ns
         if has_lost and tp not in self.elected_ns:
-            self.unled.add(tp)
+            self._add_unled(tp)
         if tp not in self.unled:
             return False
         if trace.leader != NO_LEADER:
