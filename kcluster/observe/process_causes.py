@@ -7,7 +7,7 @@ UNKNOWN.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.restart_kind import RestartKind
@@ -15,8 +15,8 @@ from kcluster.basics.wording import duration_text
 from kcluster.core import traces as t
 from kcluster.observe import event_traces as e
 from kcluster.observe.event_traces import convert_event
-from kcluster.observe.timeline.faults import FaultInterval
-from kcluster.observe.timeline.intervals import Interval, elapsed_ms
+from kcluster.observe.timeline.faults import FaultIndex, FaultInterval
+from kcluster.observe.timeline.intervals import CLOCKS_AGREE_MS, Interval, RangeIndex, elapsed_ms
 from kcluster.observe.timeline.processes import ProcessInterval
 from kcluster.observe.timeline.timeline import Timeline
 from kcluster.wire.bus.events import ClusterEvent
@@ -44,12 +44,36 @@ def exit_cause(down: ProcessInterval | None) -> str:
     return (f"{end.how}, {end.reason}" if end.reason else end.how) + silently or UNKNOWN
 
 
+class _StallIndex:
+    """Finds the stall of one broker during an event. A broker reports a stall at its end, which
+    comes after the changes that it has caused."""
+
+    def __init__(self, reports: Iterable[ClusterEvent]) -> None:
+        self._stalls = [(report, convert_event(report, t.BrokerStalled)) for report in reports]
+        self._by_wall_clock = RangeIndex(
+            [(report.at_ms - stall.duration_ms, report.at_ms) for report, stall in self._stalls]
+        )
+
+    def find(self, during: ClusterEvent) -> t.BrokerStalled | None:
+        # `elapsed_ms` never differs from the wall clock by more than CLOCKS_AGREE_MS.
+        candidates = self._by_wall_clock.find(
+            begun_until=during.at_ms + CLOCKS_AGREE_MS, ended_from=during.at_ms - CLOCKS_AGREE_MS
+        )
+        for position in sorted(candidates):
+            report, stall = self._stalls[position]
+            if 0 <= elapsed_ms(during, report) <= stall.duration_ms:
+                return stall
+        return None
+
+
 class ProcessCauses:
     """Each method uses only what had happened until the event that it gets."""
 
     def __init__(self, timeline: Timeline, format_time: FormatTime) -> None:
+        """The timeline must have all its events already."""
         self._processes = timeline.processes
-        self._faults = timeline.faults
+        self._faults = FaultIndex(timeline.faults.intervals)
+        self._stalls: dict[int, _StallIndex] = {}
         self._format_time = format_time
         self.last_event = timeline.processes.last_event
 
@@ -126,15 +150,15 @@ class ProcessCauses:
             elapsed = format_elapsed(down.died, until)
             return [f"its process had exited {elapsed} earlier", exit_cause(down)]
         texts = [self._describe_pause(id, until, within_ms) or self._describe_stall(id, until)]
-        for interval in self._faults.intervals:
-            if interval.covers(until, within_ms) and interval.fault.can_delay(id, other):
+        for interval in self._faults.covering(until, within_ms):
+            if interval.fault.can_delay(id, other):
                 texts.append(self._describe_fault(interval, until))
         return ["; ".join(filter(None, texts))] if any(texts) else []
 
     def log_failure_causes(self, id: int, offline: ClusterEvent, event: ClusterEvent) -> list[str]:
         """Return the last fault that could make a log fail at `offline`, if there was one."""
-        for interval in reversed(self._faults.intervals):
-            if interval.covers(offline) and interval.fault.can_fail_log(id):
+        for interval in reversed(self._faults.covering(offline)):
+            if interval.fault.can_fail_log(id):
                 return [self._describe_fault(interval, event)]
         return []
 
@@ -184,12 +208,10 @@ class ProcessCauses:
         return [f"broker {id} caught up{after}"]
 
     def _describe_stall(self, id: int, during: ClusterEvent) -> str:
-        """A broker reports a stall at its end, which comes after the changes that it has caused."""
-        for event in self._processes.events(id, t.BrokerStalled):
-            stall = convert_event(event, t.BrokerStalled)
-            if 0 <= elapsed_ms(during, event) <= stall.duration_ms:
-                return f"it {stall.description}"
-        return ""
+        if id not in self._stalls:
+            self._stalls[id] = _StallIndex(self._processes.events(id, t.BrokerStalled))
+        stall = self._stalls[id].find(during)
+        return "" if stall is None else f"it {stall.description}"
 
     def _describe_pause(self, id: int, until: ClusterEvent, within_ms: int) -> str:
         pause = self._processes.interval_at(id, "paused", until, within_ms)

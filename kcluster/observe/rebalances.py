@@ -8,6 +8,8 @@ releases have no `MemberTrace`, so their rebalances have only a cause and a dura
 from __future__ import annotations
 
 import heapq
+from bisect import bisect_right
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
 from typing import Final, Literal, NamedTuple
@@ -149,7 +151,10 @@ def explain_group(
 class _GroupHistoryBuilder:
     def __init__(self, topic_events: Sequence[ClusterEvent], format_clock: FormatTime) -> None:
         self.entries: list[GroupHistoryEntry] = []
-        self._topic_events = topic_events
+        self._events_by_topic: defaultdict[str, list[ClusterEvent]] = defaultdict(list)
+        """The events of each topic, sorted by the wall clock."""
+        for event in sorted(topic_events, key=attrgetter("at_ms")):
+            self._events_by_topic[event.topic].append(event)
         self._format_time = format_clock
         self._open: GroupHistoryEntry | None = None
         """The last rebalance, until its `GroupSettled` event. It may have an end time already,
@@ -286,12 +291,17 @@ class _GroupHistoryBuilder:
         )
         if trace.from_member or self._settled_ms is None:
             return
-        for event in self._topic_events:
-            if event.topic == trace.of_topic and self._settled_ms < event.at_ms <= at_ms:
-                step = RebalanceStep(event.at_ms, "topics", f"topic {event.topic}: {event.text}")
-                if step not in entry.steps:
-                    others = [other for other in entry.steps if other not in self._without_topic]
-                    entry.steps = sorted([step, *others], key=attrgetter("at_ms"))
+        events = self._events_by_topic[trace.of_topic]
+        first = bisect_right(events, self._settled_ms, key=attrgetter("at_ms"))
+        end = bisect_right(events, at_ms, key=attrgetter("at_ms"))
+        steps = dict.fromkeys(
+            RebalanceStep(event.at_ms, "topics", f"topic {event.topic}: {event.text}")
+            for event in events[first:end]
+        )
+        known = set(entry.steps)
+        if added := [step for step in steps if step not in known]:
+            others = [step for step in entry.steps if step not in self._without_topic]
+            entry.steps = sorted([*reversed(added), *others], key=attrgetter("at_ms"))
 
     def _on_group_settled(self, at_ms: int, trace: t.GroupSettled) -> None:
         before = self.entries[-2] if len(self.entries) > 1 else None

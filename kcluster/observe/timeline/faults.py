@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass
 
 from kcluster.core.traces import ClockAdvanced
 from kcluster.observe import event_traces as e
-from kcluster.observe.timeline.intervals import Interval
+from kcluster.observe.timeline.intervals import CLOCKS_AGREE_MS, Interval, RangeIndex
 from kcluster.wire.bus.events import ClusterEvent
 
 
@@ -35,6 +36,32 @@ class FaultTimeline:
     def end_all(self, event: ClusterEvent) -> None:
         while self.open:
             self.open.popitem()[1].ended = event
+
+
+class FaultIndex:
+    """Finds the faults that were active at an event. The intervals must not change any more."""
+
+    def __init__(self, intervals: Iterable[FaultInterval]) -> None:
+        self._intervals = list(intervals)
+        by_monotonic_end: list[tuple[float, float]] = []
+        by_wall_end: list[tuple[float, float]] = []
+        for interval in self._intervals:
+            begun_ns = interval.begun.monotonic_ns
+            ended = interval.ended
+            by_monotonic_end.append((begun_ns, ended.monotonic_ns if ended else math.inf))
+            by_wall_end.append((begun_ns, ended.at_ms if ended else math.inf))
+        self._by_monotonic_end = RangeIndex(by_monotonic_end)
+        self._by_wall_end = RangeIndex(by_wall_end)
+
+    def covering(self, event: ClusterEvent, within_ms: int = 0) -> list[FaultInterval]:
+        """Return the intervals for which `Interval.covers` is true, the oldest first."""
+        at_ns = event.monotonic_ns
+        active = self._by_monotonic_end.find(begun_until=at_ns, ended_from=at_ns)
+        # `elapsed_ms` never differs from the wall clock by more than CLOCKS_AGREE_MS.
+        earliest_ms = event.at_ms - within_ms - CLOCKS_AGREE_MS
+        recent = self._by_wall_end.find(begun_until=at_ns, ended_from=earliest_ms)
+        candidates = (self._intervals[position] for position in sorted(active | recent))
+        return [interval for interval in candidates if interval.covers(event, within_ms)]
 
 
 def count_injected_faults(events: Iterable[ClusterEvent], first_ms: int, last_ms: int) -> int:

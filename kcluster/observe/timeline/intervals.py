@@ -1,7 +1,9 @@
-"""The time from one event to another."""
+"""The time from one event to another, and an index that finds such times."""
 
 from __future__ import annotations
 
+from bisect import bisect_right
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -36,6 +38,36 @@ class Interval:
     def overlaps(self, first_ms: int, last_ms: int) -> bool:
         """Whether the interval has a part between these wall clock times, inclusive."""
         return self.begun.at_ms <= last_ms and (self.ended is None or self.ended.at_ms >= first_ms)
+
+
+class RangeIndex:
+    """Finds the ranges that overlap a time, without visiting all those that are long over."""
+
+    def __init__(self, ranges: Sequence[tuple[float, float]]) -> None:
+        """Each range is a beginning and an end. The ends may be by another clock than the
+        beginnings, because the two are never compared."""
+        self._positions = sorted(range(len(ranges)), key=ranges.__getitem__)
+        self._begins = [ranges[position][0] for position in self._positions]
+        self._ends = [ranges[position][1] for position in self._positions]
+        self._outlasted_by: list[int] = []
+        """For each range, the index of the nearest earlier one with a later end; -1 for none."""
+        for index, end in enumerate(self._ends):
+            earlier = index - 1
+            while earlier >= 0 and self._ends[earlier] <= end:
+                earlier = self._outlasted_by[earlier]
+            self._outlasted_by.append(earlier)
+
+    def find(self, *, begun_until: float, ended_from: float) -> set[int]:
+        """Return the positions in `ranges` of those within both bounds, which are inclusive."""
+        found = set()
+        index = bisect_right(self._begins, begun_until) - 1
+        while index >= 0:
+            if self._ends[index] >= ended_from:
+                found.add(self._positions[index])
+                index -= 1
+            else:
+                index = self._outlasted_by[index]
+        return found
 
 
 def time_order(event: ClusterEvent) -> tuple[int, int]:
