@@ -9,6 +9,7 @@ whose cause no event contains (UNKNOWN).
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Sequence
 from operator import attrgetter
 from typing import Literal, TypeAlias
@@ -111,11 +112,13 @@ def explain_partitions(
     journal = timeline.apply_journal(events)
     causes = ProcessCauses(timeline, format_clock)
     builders = {tp: _HistoryBuilder(tp, causes) for tp in tps}
-    topics = {tp.topic for tp in builders}
+    topics: dict[str, list[_HistoryBuilder]] = {}
+    for tp, builder in builders.items():
+        topics.setdefault(tp.topic, []).append(builder)
 
     def builders_for_event(event: ClusterEvent) -> list[_HistoryBuilder]:
         if event.partition < 0:
-            return [builder for tp, builder in builders.items() if tp.topic == event.topic]
+            return topics[event.topic]
         tp = TopicPartition(event.topic, event.partition)
         return [builders[tp]] if tp in builders else []
 
@@ -165,24 +168,24 @@ def _insert_journal_gaps(
 ) -> list[PartitionChange]:
     """Adds a change of kind `gap` where sequence numbers are missing: between the two events of
     each of `gaps`. Events that are missing before the first change do not matter."""
-    merged = list(changes)
+    merged: list[PartitionChange] = []
+    pending = deque(changes)
     for earlier, later in gaps:
         count = later.seq - earlier.seq - 1
-        at = next(
-            (index for index, change in enumerate(merged) if change.seq > earlier.seq), len(merged)
-        )
-        if at > 0:
+        while pending and pending[0].seq <= earlier.seq:
+            merged.append(pending.popleft())
+        if merged:
             text = "one event is missing" if count == 1 else f"{count} events are missing"
             gap = msgspec.structs.replace(
-                merged[at - 1],
+                merged[-1],
                 seq=earlier.seq + 1,
                 at_ms=earlier.at_ms,
                 kind="gap",
                 text=f"{text} in the journal",
                 causes=[],
             )
-            merged.insert(at, gap)
-    return merged
+            merged.append(gap)
+    return [*merged, *pending]
 
 
 class _HistoryBuilder:
