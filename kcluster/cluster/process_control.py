@@ -84,7 +84,7 @@ def failover(
     plan = _plan_kill(connection, broker, more, options)
     loss_watch = LossWatch(connection.of_thread)
     result = kill.execute_plan(connection.of_thread, connection.read_cluster_file(), plan)
-    lost = _log_and_count_losses(loss_watch.read_after_failover())
+    lost = _log_and_count_losses(loss_watch.find_new_after_failover())
     if isinstance(error := result.error, TimedOut):
         raise ClusterTimeout(error.what, error.why, error.hint)
     if error is not None:

@@ -134,7 +134,7 @@ class RecordsLost(SupervisorTrace, frozen=True):
     reason: str
 
 
-class RecordsReturned(SupervisorTrace, frozen=True):
+class LossUndone(SupervisorTrace, frozen=True):
     """Lost records are back, because a replica that still had them was elected."""
 
     event_type: ClassVar[str] = "log"

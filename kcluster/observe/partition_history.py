@@ -21,8 +21,8 @@ from kcluster.basics.wording import pluralize
 from kcluster.core import traces as t
 from kcluster.core.traces import ControllerCause
 from kcluster.observe.event_traces import (
+    LossUndone,
     RecordsLost,
-    RecordsReturned,
     convert_event,
     is_kind,
     trace_of,
@@ -278,7 +278,7 @@ class _HistoryBuilder:
                 self._on_log_reset(event, trace)
             case RecordsLost():
                 self._on_records_lost(event, trace)
-            case RecordsReturned():
+            case LossUndone():
                 self._add_change(event, "returned", event.text)
             case t.ReassignmentStarted():
                 self._on_reassignment_start(event, trace)

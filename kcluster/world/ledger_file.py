@@ -73,6 +73,11 @@ class LedgerWriter:
         self._notes: set[Note] = set()
         self._unused_rows = self._find_unused_rows()
 
+    def close(self) -> None:
+        """Close the files. The rows that were handed out stay writable."""
+        os.close(self._rows_file)
+        os.close(self._notes_file)
+
     def new_row(self) -> Row:
         if not self._header[_ERRNO]:
             try:

@@ -55,7 +55,8 @@ READ_NO_FILE_OF_A_USER = {
         supervisor_client/saved_clusters.py tools/chaos/load/status_files.py
         tools/chaos/load_checks/load.py tools/chaos/reports/last_verdict.py
         tools/trials/printing/history_file.py tui/web/server.py world/failpoints.py
-        world/platform.py world/process_table.py""",
+        world/ledger_file.py world/platform.py world/process_table.py
+        processes/supervisor/loss_monitor.py""",
     "buffers, and our own processes": """
         basics/text_decoding.py cli/scenario_step.py client/transport/tls_probe.py
         tools/chaos/load_checks/records.py tools/trials/runs/program_instance.py

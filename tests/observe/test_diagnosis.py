@@ -22,6 +22,7 @@ from kcluster.observe.snapshot import (
     SupervisorStatus,
 )
 from kcluster.wire.bus.faults import ActiveFault
+from kcluster.wire.bus.losses import Loss
 
 KILLED = {"state": "killed", "is_fenced": True}
 BROKEN = {"state": "failed", "is_fenced": True, "start_failure": "its directory is not its own"}
@@ -155,29 +156,45 @@ def test_a_start_that_a_fault_has_failed_is_tried_again_after_the_fault() -> Non
     assert advice(snapshot) == "next: kcluster heal 1\nthen: kcluster start-broker 2"
 
 
+POSSIBLE_LOSS = Loss(topic="t", topic_id="", partition=0, at_ms=5, causes=["before_start"])
+
+
 @pytest.mark.parametrize("isr", [[1], [1, 2, 3]])
 def test_a_possible_loss_is_the_first_warning_and_no_problem(isr: list[int]) -> None:
     lossy = cluster(isr=isr, may_lack_records=len(isr) == 1)
-    lossy = with_health(replace(lossy, possible_losses={"t": {0: 5}}, changed_packages=["zmq"]))
+    lossy = with_health(replace(lossy, losses=[POSSIBLE_LOSS], changed_packages=["zmq"]))
     assert (lossy.health, lossy.problems) == (cluster(isr=isr).health, cluster(isr=isr).problems)
     assert next(texts.describe_warnings(lossy)) == (
-        "acknowledged records may be lost in t-0 (shown until the cluster stops)",
+        "acknowledged records may be lost in t-0, because no replica was known to be complete when"
+        " the cluster started (shown until the cluster stops)",
         "kcluster why t-0 -c dev",
     )
 
 
-def test_the_hint_of_a_loss_prefers_a_topic_of_the_user() -> None:
-    partitions = cluster(topic="__consumer_offsets").partitions + cluster().partitions
-    losses = {partition.topic: {0: 5} for partition in partitions}
-    lossy = replace(cluster(), partitions=partitions, possible_losses=losses)
-    assert [hint for _, hint in texts.describe_warnings(lossy)] == ["kcluster why t-0 -c dev"]
+def test_each_cause_has_a_warning_and_lost_commits_come_last() -> None:
+    lost = replace(POSSIBLE_LOSS, causes=["power_loss"]).with_offsets(range(1_000))
+    losses = [
+        replace(lost, topic="__consumer_offsets", groups=["billing", "a\x1b"]),
+        lost,
+        replace(lost, partition=1, is_upper_bound=True),
+        replace(lost, topic="u", causes=["unclean_election"]).with_offsets(range(1)),
+    ]
+    warnings = list(texts.describe_warnings(replace(cluster(), losses=losses)))
+    assert [(text.partition(", because")[0], hint.split()[2]) for text, hint in warnings] == [
+        ("up to 2,000 acknowledged records are lost in t-0, t-1", "t-0"),
+        ("1 acknowledged record is lost in u-0", "u-0"),
+        (
+            r"groups a\x1b, billing may have lost commits: 1,000 acknowledged records are lost in"
+            " __consumer_offsets-0",
+            "__consumer_offsets-0",
+        ),
+    ]
 
 
-def test_the_metadata_tells_of_a_loss_only_if_the_supervisor_cannot() -> None:
-    flagged = cluster(may_lack_records=True)
-    [(text, _)] = texts.describe_warnings(flagged)
-    assert text == "acknowledged records may be lost in t-0"
-    assert not list(texts.describe_warnings(replace(flagged, possible_losses={})))
+def test_unknown_losses_are_a_warning() -> None:
+    [(text, hint)] = texts.describe_warnings(replace(cluster(), unknown_losses="it is so"))
+    assert text == "it is unknown whether acknowledged records are lost, because it is so"
+    assert hint == "kcluster down -c dev && kcluster up -c dev"
 
 
 @pytest.mark.parametrize(

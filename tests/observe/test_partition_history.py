@@ -53,6 +53,7 @@ def test_a_killed_broker_loses_its_leadership_and_returns() -> None:
     )
     journal.by(31_228, 2, t.BecameLeader("orders", 0, 1, 812, 810))
     journal.by(31_240, 2, t.FirstCommitted("orders", 0, 1, 815))
+    journal.lost_records(31_280, ("orders", 0), range(812, 820), "the reason")
     journal.started(32_217, 1)
     journal.coordinator(32_300, t.BrokerRegistered(1, 20, "crash"))
     journal.coordinator(32_301, t.BrokerUnfenced(1, 20))
@@ -79,55 +80,14 @@ def test_a_killed_broker_loses_its_leadership_and_returns() -> None:
         12:00:31.220  leader 1 → 2, epoch 0 → 1: broker 1 was fenced 3.0 ms after its process exited: SIGKILL by kill-broker
         12:00:31.228  broker 2 became leader in epoch 1, 8.0 ms after its election; log end offset 812, high watermark 810
         12:00:31.240  first records of epoch 1 committed 20 ms after the election, high watermark 815
+        12:00:31.280  8 acknowledged records are lost, offsets 812 to 819: the reason
         12:00:32.303  broker 1 truncated its log from 820 to 812: from there on it differed from the log of leader 2
-        12:00:32.303  8 records are gone, offsets 812 to 819: a producer with acks=1 may have been told that they were written; one with acks=all was not
         12:00:32.712  ISR {2,3} → {1,2,3}: broker 1 caught up, 412 ms after it registered, 1,495 ms after its process exited
         12:00:35.000  leader 2 → 1, epoch 1 → 2, the preferred leader: moved back automatically after 2,288 ms in the ISR
         """,  # noqa: E501
     )
     last = history(journal).changes[-1]
     assert (last.leader, last.leader_epoch, last.isr, last.high_watermark) == (1, 2, [1, 2, 3], 815)
-
-
-def test_records_that_several_replicas_cut_off_are_gone_once() -> None:
-    journal = FakeJournal()
-    created(journal)
-    journal.coordinator(
-        1_000,
-        t.Elected(
-            topic="orders",
-            partition=0,
-            before=1,
-            leader=2,
-            leader_epoch=1,
-            source="isr",
-            cause="died",
-        ),
-    )
-    journal.by(1_010, 2, t.BecameLeader("orders", 0, 1, 95, 90))
-    journal.by(1_011, 3, t.Truncated("orders", 0, 99, 95))
-    journal.by(2_000, 1, t.Truncated("orders", 0, 100, 95))
-    gone = [change.text for change in history(journal).changes if change.kind == "lost"]
-    assert gone == ["4 records are gone, offsets 95 to 98", "1 record is gone, offset 99"]
-
-
-def test_a_leader_that_has_restarted_proves_nothing_about_acks_all() -> None:
-    journal = FakeJournal()
-    created(journal)
-    journal.started(900, 1)
-    journal.coordinator(
-        1_000,
-        t.BrokerRegistered(1, 20, "crash"),
-        t.Elected("orders", 0, 1, -1, 1, "none", "new incarnation"),
-        t.Elected("orders", 0, -1, 1, 2, "isr", "did not come back"),
-    )
-    journal.by(1_010, 1, t.BecameLeader("orders", 0, 2, 5, 5))
-    journal.by(2_000, 2, t.Truncated("orders", 0, 10, 5))
-    assert str(history(journal).changes[-1]) == (
-        "5 records are gone, offsets 5 to 9: a producer with acks=1 may have been told that they "
-        "were written; one with acks=all only if broker 1 lost a part of its files while it was "
-        "down"
-    )
 
 
 def test_a_deposed_leader_and_a_follower_that_copies_again_are_explained() -> None:
@@ -147,29 +107,6 @@ def test_a_deposed_leader_and_a_follower_that_copies_again_are_explained() -> No
         12:00:02.000  broker 2 left the ELR: the log of broker 2 was behind: it ended at offset 7, and the log of broker 3 at 10
         12:00:03.000  broker 2 emptied its log, which ended at offset 7, and starts at 0: compaction on leader 1 had removed tombstones or markers that it may have missed
         """,  # noqa: E501
-    )
-
-
-def test_after_an_unclean_election_even_acks_all_may_have_lost_records() -> None:
-    journal = FakeJournal()
-    created(journal)
-    journal.coordinator(
-        1_000,
-        t.Elected(
-            topic="orders",
-            partition=0,
-            before=1,
-            leader=2,
-            leader_epoch=1,
-            source="unclean",
-            cause="died",
-        ),
-    )
-    journal.by(1_010, 2, t.BecameLeader("orders", 0, 1, 95, 90))
-    journal.by(2_000, 1, t.Truncated("orders", 0, 100, 95))
-    assert str(history(journal).changes[-1]) == (
-        "5 records are gone, offsets 95 to 99:"
-        " even a producer with acks=all may have been told that they were written"
     )
 
 

@@ -30,10 +30,6 @@ def change_texts(journal: FakeJournal, *kinds: str) -> list[str]:
     return [str(change) for change in history(journal).changes if change.kind in kinds]
 
 
-def gone(journal: FakeJournal) -> list[str]:
-    return [change.text for change in history(journal).changes if change.kind == "lost"]
-
-
 def last_causes(journal: FakeJournal) -> list[str]:
     return history(journal).changes[-1].causes
 
@@ -86,12 +82,6 @@ def test_a_follower_that_copies_earlier_records_loses_none(journal: FakeJournal)
     ]
 
 
-def test_an_emptied_log_loses_what_the_new_leader_never_got(journal: FakeJournal) -> None:
-    elect_broker_2(journal, 50, "unclean")
-    journal.by(2_000, 1, t.BecameFollower(*ORDERS, 1, 2), t.LogReset(*ORDERS, 90, 0))
-    assert gone(journal) == ["40 records are gone, offsets 50 to 89"]
-
-
 def test_a_truncation_to_before_each_new_leader_proves_no_loss(journal: FakeJournal) -> None:
     elect_broker_2(journal, 50)
     journal.by(9_000, 3, t.Truncated(*ORDERS, 90, 0))
@@ -100,32 +90,10 @@ def test_a_truncation_to_before_each_new_leader_proves_no_loss(journal: FakeJour
     ]
 
 
-def test_records_that_a_replica_cuts_off_in_steps_are_gone_once(journal: FakeJournal) -> None:
-    elect_broker_2(journal, 5)
-    journal.by(2_000, 1, t.Truncated(*ORDERS, 10, 8), t.Truncated(*ORDERS, 8, 5))
-    journal.by(3_000, 3, t.Truncated(*ORDERS, 12, 5))
-    assert gone(journal) == [
-        "2 records are gone, offsets 8 to 9",
-        "3 records are gone, offsets 5 to 7",
-        "2 records are gone, offsets 10 to 11",
-    ]
-
-
-def test_later_records_at_the_same_offsets_are_gone_too(journal: FakeJournal) -> None:
-    elect_broker_2(journal, 5)
-    journal.by(2_000, 1, t.BecameFollower(*ORDERS, 1, 2), t.Truncated(*ORDERS, 8, 5))
-    journal.coordinator(3_000, t.Elected(*ORDERS, 2, 1, 2, "isr", "died"))
-    journal.by(3_010, 1, t.BecameLeader(*ORDERS, 2, 5, 5))
-    journal.by(4_000, 2, t.BecameFollower(*ORDERS, 2, 1), t.Truncated(*ORDERS, 8, 5))
-    assert gone(journal) == ["3 records are gone, offsets 5 to 7"] * 2
-
-
-def test_acks_all_is_not_called_safe_when_the_election_is_missing(journal: FakeJournal) -> None:
-    journal.by(1_010, 2, t.BecameLeader(*ORDERS, 1, 5, 5))
-    journal.by(2_000, 1, t.Truncated(*ORDERS, 8, 5))
-    assert last_causes(journal) == [
-        "even a producer with acks=all may have been told that they were written"
-    ]
+def test_a_truncation_alone_proves_no_loss(journal: FakeJournal) -> None:
+    elect_broker_2(journal, 5, "unclean")
+    journal.by(2_000, 1, t.Truncated(*ORDERS, 10, 5))
+    assert change_texts(journal, "lost") == []
 
 
 def test_a_slow_disk_or_a_later_fault_has_not_made_a_log_fail(journal: FakeJournal) -> None:

@@ -13,6 +13,7 @@ from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui.overview.load_figures import LoadState
 from kcluster.tui.view import View
 from kcluster.wire.bus.faults import ActiveFault
+from kcluster.wire.bus.losses import Loss
 from tests.support.observe.fake_journal import FakeJournal
 from tests.support.tui import examples, group_examples
 from tests.support.tui.screens import draw
@@ -70,8 +71,10 @@ def test_a_small_terminal_names_each_fault_in_the_header_and_beside_its_brokers(
 
 def test_the_header_of_a_healthy_cluster_warns_of_a_possible_loss():
     snapshot = examples.snapshot(is_third_down=False)
-    lossy = replace(snapshot.partitions[-1], may_lack_records=True)
-    view = view_of(with_health(replace(snapshot, partitions=[lossy])))
+    loss = Loss(topic="orders", topic_id="", partition=3, at_ms=1, causes=["before_start"])
+    view = view_of(
+        with_health(replace(snapshot, partitions=snapshot.partitions[-1:], losses=[loss]))
+    )
     _, health, warning, step, *_ = lines_of(view, (80, 24))
     assert "▲ HEALTHY  3/3 brokers up  1 warning" in health
     assert "lost" in warning and "orders-3" in warning

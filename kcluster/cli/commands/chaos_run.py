@@ -88,12 +88,11 @@ def run(
     step counts from the fencing of the broker.
 
     The exit code is 11 if a guarantee is violated, an outage is longer than --max-outage, or an
-    acknowledged record is certainly missing in the load's topic or in one of yours, also where
-    Kafka allows that. Otherwise it is that of the program, or 10 if that is 0 and not everything
-    could be checked, records that any client wrote with acks=1 may be lost, fewer than --min-faults
-    were triggered, a step names what does not exist, or all steps that ran have failed. The verdict
-    always names the exit code of the program. With -o json, junit or html, the output of the
-    program goes to standard error.
+    acknowledged record is lost in the load's topic or in one of yours, also where Kafka allows
+    that. Otherwise it is that of the program, or 10 if that is 0 and not everything could be
+    checked, fewer than --min-faults were triggered, a step names what does not exist, or all steps
+    that ran have failed. The verdict always names the exit code of the program. With -o json, junit
+    or html, the output of the program goes to standard error.
 
     \b
     kcluster chaos run kill-leader

@@ -258,7 +258,7 @@ def kill_broker(
                 with_impact(report, impact) if impact else report, cluster, command
             )
         printer.print_report(result, report, impact)
-        losses = None if loss_watch is None else loss_watch.read_after_failover()
+        losses = None if loss_watch is None else loss_watch.find_new_after_failover()
     if result.failovers or result.ahead or check:
         fields = _result_json(plan, result, report, recorded.first_id)
         if losses is not None:

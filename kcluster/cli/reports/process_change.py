@@ -79,7 +79,7 @@ class ProcessChangeNotes:
         """Return the lines about what clients can do now, and how the processes `ids` come back."""
         if self._before is None or self._losses is None:
             return []
-        report = self._losses.read_after_failover()
+        report = self._losses.find_new_after_failover()
         try:
             snapshot = self._connections.snapshot()
             pending_kills = describe_pending_kills(self._connections.control.describe())

@@ -103,7 +103,7 @@ class ImpactWatch:
         command. The report lists only these partitions as unchecked."""
         deadline_s = clock.monotonic() + OUTCOME_S
         while True:
-            report = self._losses.read()
+            report = self._losses.find_new()
             unchecked = [
                 tp
                 for tp in report.unchecked

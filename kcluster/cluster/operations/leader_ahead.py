@@ -166,7 +166,7 @@ def kill_leader_ahead_of_isr(
             elif is_kind(event, TopicDeleted):
                 awaited = {other for other in awaited if other.topic != event.topic}
             if not awaited:
-                _count_losses(result, loss_watch.read_after_failover())
+                _count_losses(result, loss_watch.find_new_after_failover())
                 on_step(result)
                 break
         return result

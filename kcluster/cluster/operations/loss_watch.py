@@ -16,7 +16,7 @@ from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
 from kcluster.wire.bus.losses import LedgerReport
 
 FAILOVER_S: Final = 1.0
-"""How long `read_after_failover` waits for new leaders."""
+"""How long `find_new_after_failover` waits for new leaders."""
 POLL_S: Final = 0.005
 
 
@@ -27,7 +27,7 @@ class LossWatch:
         self._connections = connections
         self._before = self._request_report()
 
-    def read(self) -> LedgerReport:
+    def find_new(self) -> LedgerReport:
         """Return the report with only the losses that are new since the watch was created."""
         before = self._before
         if before.unknown:
@@ -37,13 +37,13 @@ class LossWatch:
             return replace(after, losses=subtract_losses(after.losses, before.losses))
         return replace(after, unknown=after.unknown or "the cluster was restored or started again")
 
-    def read_after_failover(self) -> LedgerReport:
-        """Like `read`, but first wait a moment for the new leaders that are about to begin."""
+    def find_new_after_failover(self) -> LedgerReport:
+        """Like `find_new`, but first wait a moment for the new leaders that are about to begin."""
         deadline_s = clock.monotonic() + FAILOVER_S
-        report = self.read()
+        report = self.find_new()
         while report.unchecked and clock.monotonic() < deadline_s and self._is_leader_due(report):
             clock.sleep(POLL_S)
-            report = self.read()
+            report = self.find_new()
         return report
 
     def _request_report(self) -> LedgerReport:

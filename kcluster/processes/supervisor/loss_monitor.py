@@ -313,7 +313,7 @@ class LossMonitor:
         losses = [loss for loss in certain if loss.leader_epoch not in growing]
         losses += [loss for loss in announced if loss.leader_epoch in growing]
         for loss in subtract_losses(announced, losses):
-            returned = e.RecordsReturned(loss.leader_epoch, loss.first_offset, loss.last_offset)
+            returned = e.LossUndone(loss.leader_epoch, loss.first_offset, loss.last_offset)
             offsets = describe_offsets(loss.first_offset, loss.last_offset)
             self._record_event(returned, f"the lost records at {offsets} are back", loss.tp)
         for loss in subtract_losses(losses, announced):

@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from unittest.mock import Mock
 
-import msgspec
 import pytest
+from msgspec.structs import replace
 
+from kcluster.basics.partitions import OFFSETS_TOPIC
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.cluster.operations import impact
 from kcluster.core import traces as t
+from kcluster.core.ledger.rows import GroupName
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import TOPIC_RESOURCE
 from kcluster.errors import NotRunning
 from kcluster.observe.impact_texts import describe_impact
 from kcluster.processes.datadir.journal import Journal
+from kcluster.wire.bus.losses import NO_LEDGER, LedgerReport
 from tests.support.observe.descriptions import described, image_of
 from tests.support.observe.fake_journal import NOON_MS, FakeJournal
+from tests.support.observe.fake_ledger import FakeLedger, acknowledge, id_of
 
 RETRIES = "these times do not include the retries of clients"
 NOTHING = "no other topic had more than an ordinary failover"
@@ -29,11 +34,11 @@ class Run:
         self.now_ms = 0
         self.image = image_of(1, 2, 3)
         self.journal = FakeJournal()
-        self.description = msgspec.structs.replace(
-            described(1, 2, 3), directory=str(directory), possible_losses={}
-        )
+        self.description = replace(described(1, 2, 3), directory=str(directory))
+        self.ledger = FakeLedger(directory)
         self.connections = Mock()
         self.connections.control.describe = lambda: self.description
+        self.connections.control.find_losses = self.ledger.report
         self._logs = directory / "logs"
         self._logs.mkdir()
         clock = Mock(
@@ -72,7 +77,7 @@ class Run:
 
     def decide(self, at, topic, leader, isr, cause="", *, index=0, source="isr") -> None:
         before = self.image.topics[topic].partitions[index]
-        self.image.replay(msgspec.structs.replace(before, leader=leader, isr=isr))
+        self.image.replay(replace(before, leader=leader, isr=isr))
         if set(before.isr) - set(isr):
             self.journal.coordinator(at, t.IsrShrunk(topic, index, before.isr, isr, cause))
         elif isr != before.isr:
@@ -90,16 +95,18 @@ class Run:
         journal.append([event for event in self.journal.events if event.seq >= journal.next_seq])
         journal.close()
 
-    def end(self, at=10_000, max_outage_ms=None, acks_one=()) -> list[str]:
+    def end(self, at=10_000, max_outage_ms=None) -> list[str]:
         self.write_journal()
         self.now_ms = at
-        self.impact = self._watch.examine(["load"], max_outage_ms, acks_one)
+        self.impact = self._watch.examine(["load"], max_outage_ms)
         return [line.text for line in describe_impact(self.impact, has_own_topic=True)]
 
 
 @pytest.fixture
-def run(tmp_path, monkeypatch) -> Run:
-    return Run(tmp_path, monkeypatch)
+def run(tmp_path, monkeypatch) -> Iterator[Run]:
+    run = Run(tmp_path, monkeypatch)
+    yield run
+    run.ledger.close()
 
 
 def lose_only_replica(run: Run, topic: str, begin: int, end: int, index: int = 0) -> None:
@@ -196,70 +203,6 @@ def test_a_topic_counts_from_its_last_creation(run) -> None:
     assert [(o.began_ms - NOON_MS, o.duration_ms) for o in run.impact.outages] == [(3_000, 2_000)]
 
 
-def announce_losses(run: Run) -> None:
-    run.description.possible_losses.update(run.journal.recorder.describe_losses()[0])
-
-
-def test_losses_come_first_and_a_certain_one_before_a_possible_one(run) -> None:
-    run.create("orders", [1, 2], [1, 2])
-    for index in (0, 1):
-        run.decide(-5, "orders", 1, [1], "lag", index=index)
-    run.journal = FakeJournal()
-    run.begin()
-    run.journal.killed(1_000, 1)
-    for index in (0, 1):
-        run.decide(1_005, "orders", -1, [], "died", index=index)
-        run.decide(2_000, "orders", 2, [2], index=index, source="unclean")
-        run.journal.by(2_005, 2, t.BecameLeader("orders", index, 1, 40))
-    run.journal.by(3_000, 1, t.BecameFollower("orders", 1, 1, 2, 50, 100))
-    announce_losses(run)
-    assert [line.partition(":")[0] for line in run.end()[:3]] == [
-        "orders lost 50 acknowledged records (orders-1, offsets 50 to 99)",
-        "orders-0 may have lost acknowledged records",
-        "orders-0 and orders-1 had no leader for 1.0 s",
-    ]
-    assert run.impact.verdict == "lost"
-
-
-@pytest.mark.parametrize(
-    ("topic", "leader_end", "records", "verdict"),
-    [
-        ("orders", 100, [], "ok"),
-        ("orders", 70, [30], "lost"),
-        ("kcluster-orders", 70, [30], "lost"),
-        ("kcluster-chaos", 70, [30], "ok"),
-    ],
-)
-def test_a_record_is_lost_only_if_all_replicas_had_it(run, topic, leader_end, records, verdict):
-    run.create(topic, [1, 2])
-    run.begin()
-    for id, end in ((1, 100), (2, 105)):
-        run.journal.lost_power(1_000, id)
-        run.journal.read_log(1_020, id, (topic, 0), range(end))
-    run.decide(1_005, topic, 2, [2], "died")
-    run.decide(1_006, topic, -1, [], "died")
-    run.journal.by(2_001, 2, t.BecameLeader(topic, 0, 1, leader_end))  # It arrives first.
-    run.decide(2_000, topic, 2, [2], source="lossy")
-    run.end()
-    assert ([loss.records for loss in run.impact.losses], run.impact.verdict) == (records, verdict)
-
-
-@pytest.mark.parametrize(("leader_end", "verdict"), [(100, "ok"), (70, "lost")])
-def test_a_loss_still_counts_after_its_topic_was_deleted(run, leader_end, verdict) -> None:
-    run.create("orders", [1])
-    run.begin()
-    run.journal.lost_power(1_000, 1)
-    run.journal.read_log(1_020, 1, ("orders", 0), range(100))
-    run.decide(1_005, "orders", -1, [], "died")
-    run.decide(2_000, "orders", 1, [1], source="lossy")
-    run.journal.by(2_001, 1, t.BecameLeader("orders", 0, 1, leader_end))
-    run.image.replay(r.TopicDeleted(b"orders".ljust(16)))
-    run.journal.coordinator(3_000, t.TopicDeleted("orders"))
-    run.end()
-    assert run.impact.verdict == verdict
-    assert sum(loss.records for loss in run.impact.losses) == 100 - leader_end
-
-
 @pytest.mark.parametrize(
     ("max_outage_ms", "verdict"), [(None, "ok"), (1_000, "ok"), (999, "outage")]
 )
@@ -268,7 +211,7 @@ def test_an_outage_fails_only_beyond_the_limit(run, max_outage_ms, verdict) -> N
     run.begin()
     lose_only_replica(run, "orders", 1_000, 2_000)
     run.end()
-    assert msgspec.structs.replace(run.impact, max_outage_ms=max_outage_ms).verdict == verdict
+    assert replace(run.impact, max_outage_ms=max_outage_ms).verdict == verdict
 
 
 @pytest.mark.parametrize("topic", ["orders", "load"])
@@ -313,21 +256,6 @@ def test_no_setting_is_suggested_that_would_save_next_to_nothing(run) -> None:
     assert run.end()[0].endswith(
         "only 1 replica; 3.0 s of it passed until the fencing (broker.session.timeout.ms)"
     )
-
-
-@pytest.mark.parametrize("is_damaged", [False, True])
-def test_a_power_loss_may_have_cost_records_before_the_broker_is_back(run, is_damaged) -> None:
-    run.create("orders", [1], [1, 2])
-    run.begin()
-    run.journal.lost_power(1_000, 1)
-    for index in (0, 1):
-        run.journal.read_log(1_005, 1, ("orders", index), range(9), is_damaged=is_damaged)
-    processes = described(2, 3).processes
-    run.description = msgspec.structs.replace(run.description, processes=processes)
-    run.end()
-    expected = [(0, "flush.messages=1")] * is_damaged
-    assert [(loss.partition, loss.prevention) for loss in run.impact.losses] == expected
-    assert run.impact.verdict == ("incomplete" if is_damaged else "ok")
 
 
 @pytest.mark.parametrize("missing", ["in the journal", "before the journal", "the supervisor"])
@@ -385,102 +313,111 @@ def test_a_resumed_leader_serves_only_when_it_is_confirmed(run, is_coordinator_d
         assert run.end() == [NOTHING]
 
 
-def elect_uncleanly(run: Run, at: int, old: int, new: int, log_end: int) -> None:
-    run.journal.killed(at, old)
-    run.decide(at + 5, "orders", -1, [], "died")
-    run.journal.ready(at + 100, new)
-    run.journal.coordinator(at + 100, t.IsrExpanded("orders", 0, [], [new]))
-    run.journal.coordinator(at + 100, t.Elected("orders", 0, -1, new, at, "unclean"))
-    run.image.replay(
-        msgspec.structs.replace(run.image.topics["orders"].partitions[0], leader=new, isr=[new])
+# --- losses -------------------------------------------------------------------------------
+
+
+def lose_power(run: Run, topic: str, leader_end: int, partition: int = 0) -> None:
+    """Let the leader acknowledge 100 records, and lead again with those that it has kept."""
+    acknowledge(run.ledger.lead(1, 0, topic=topic, partition=partition), range(100))
+    run.ledger.kill(1, loses_power=True)
+    run.ledger.start(1)
+    kept = range(leader_end)
+    run.ledger.lead(1, 2, found=kept, parent=0, source="lossy", topic=topic, partition=partition)
+
+
+def test_losses_come_first_and_a_certain_one_before_a_possible_one(run) -> None:
+    run.create("orders", [1], [1])
+    run.begin()
+    run.ledger.lead(1, 5, source="lossy")
+    lose_power(run, "orders", 50, partition=1)
+    lose_only_replica(run, "orders", 1_000, 2_000)
+    lines = run.end()
+    assert lines[0] == (
+        "orders lost 50 acknowledged records (orders-1, offsets 50 to 99): the replicas that were"
+        " in sync lost their power; flush.messages=1 would have prevented this"
     )
-    run.journal.by(at + 105, new, t.BecameLeader("orders", 0, at, log_end))
+    assert [line.partition(":")[0] for line in lines[1:3]] == [
+        "orders-0 may have lost acknowledged records",
+        "orders-0 had no leader for 1.0 s",
+    ]
+    assert run.impact.verdict == "lost"
 
 
-@pytest.fixture
-def unclean(run) -> Run:
-    """Broker 2 leads with 100 records, after broker 1, which alone was in sync."""
-    run.create("orders", [1, 2])
-    run.decide(-5, "orders", 1, [1], "lag")
-    run.journal = FakeJournal()
-    run.begin()
-    elect_uncleanly(run, 1_000, old=1, new=2, log_end=100)
-    return run
-
-
-@pytest.mark.parametrize(("log_end", "verdict"), [(1_000, "lost"), (100, "ok"), (0, "incomplete")])
-def test_only_the_first_return_of_the_old_leader_counts(unclean, log_end, verdict) -> None:
-    unclean.journal.by(2_000, 1, t.BecameFollower("orders", 0, 1_000, 2, 0, log_end))
-    unclean.journal.read_log(3_000, 1, ("orders", 0), range(100))
-    unclean.journal.by(4_000, 1, t.BecameFollower("orders", 0, 1_001, 2, 0, 505))
-    unclean.journal.by(4_001, 1, t.Truncated("orders", 0, 505, 50))
-    announce_losses(unclean)
-    unclean.end()
-    assert unclean.impact.verdict == verdict
-
-
-def test_a_second_unclean_election_can_bring_the_records_back(unclean) -> None:
-    elect_uncleanly(unclean, 2_000, old=2, new=1, log_end=1_000)
-    unclean.journal.by(3_000, 2, t.BecameFollower("orders", 0, 2_000, 1, 0, 100))
-    announce_losses(unclean)
-    unclean.end()
-    assert (unclean.impact.losses, unclean.impact.verdict) == ([], "ok")
-
-
-@pytest.mark.parametrize(("topic", "verdict"), [("orders", "incomplete"), ("payments", "ok")])
-def test_a_truncation_is_a_possible_loss_only_with_acks_one(run, topic, verdict) -> None:
-    run.create("orders", [1, 2, 3])
-    run.begin()
-    run.journal.by(1_000, 1, t.Truncated("orders", 0, 100, 70))
-    [line] = run.end(acks_one=[topic])
-    assert run.impact.verdict == verdict
-    assert line.startswith("orders-0 may have lost acknowledged records") == (topic == "orders")
-
-
-def test_a_truncation_before_the_run_is_no_loss_of_the_run(run) -> None:
-    run.create("orders", [1, 2, 3])
-    run.journal.by(-5, 1, t.Truncated("orders", 0, 100, 70))
-    run.write_journal()
-    run.begin()
-    assert run.end(acks_one=["orders"]) == [NOTHING]
-
-
+@pytest.mark.parametrize("is_deleted", [False, True])
 @pytest.mark.parametrize(
-    ("victim", "next_end", "expected"), [(1, 70, ["orders-0"]), (1, 100, []), (3, 70, [])]
+    ("topic", "leader_end", "records", "verdict"),
+    [
+        ("orders", 100, [], "ok"),
+        ("orders", 70, [30], "lost"),
+        ("kcluster-orders", 70, [30], "lost"),
+        ("kcluster-chaos", 70, [30], "ok"),
+    ],
 )
-def test_a_power_loss_counts_with_acks_one_if_the_next_leader_has_less_than_the_old_one(
-    run, victim, next_end, expected
-) -> None:
+def test_only_a_loss_of_the_user_fails_a_run(run, topic, leader_end, records, verdict, is_deleted):
+    run.begin()
+    lose_power(run, topic, leader_end)
+    if is_deleted:
+        run.ledger.delete(topic)
+    run.end()
+    assert ([loss.records for loss in run.impact.losses], run.impact.verdict) == (records, verdict)
+
+
+@pytest.mark.parametrize(("leader_end", "offsets"), [(70, []), (50, [(50, 69)])])
+def test_a_loss_from_before_the_run_is_none_of_the_run(run, leader_end, offsets) -> None:
+    run.ledger.lead(2, 3, source="lossy", topic="doubtful")
+    lose_power(run, "orders", 70)
+    run.begin()
+    run.ledger.kill(1, loses_power=True)
+    run.ledger.lead(2, 3, found=range(leader_end), parent=0, source="lossy")
+    run.end()
+    assert [(loss.first_offset, loss.last_offset) for loss in run.impact.losses] == offsets
+    assert run.impact.verdict == ("lost" if offsets else "ok")
+
+
+def test_a_loss_is_certain_although_events_are_missing(run) -> None:
     run.create("orders", [1, 2, 3])
     run.begin()
-    run.journal.lost_power(1_000, victim)
-    run.decide(1_005, "orders", 2, [id for id in (1, 2, 3) if id != victim], "died")
-    run.journal.by(1_010, 2, t.BecameLeader("orders", 0, 1, next_end))
-    run.journal.read_log(1_020, victim, ("orders", 0), range(100))
-    run.decide(3_000, "orders", 2, [1, 2, 3])
-    run.end(acks_one=["orders"])
-    assert [str(loss.tp) for loss in run.impact.losses] == expected
+    run.journal.missing(1)
+    run.journal.killed(1_000, 1)
+    acknowledge(run.ledger.lead(1, 0), range(10), acks=1)
+    run.ledger.lead(2, 1)
+    assert run.end()[0].endswith("had not copied; acks=all would have prevented this")
+    assert (run.impact.verdict, run.impact.unknown) == ("lost", impact.MISSING_EVENTS)
 
 
-@pytest.mark.parametrize(("acks_one", "verdict"), [(["orders"], "incomplete"), ([], "ok")])
-def test_missing_events_could_hide_a_loss_with_acks_one(run, acks_one, verdict) -> None:
-    run.create("orders", [1, 2, 3])
+def test_lost_commits_name_their_groups_and_fail_no_run(run) -> None:
     run.begin()
-    run.journal.by(1_000, 1, t.Truncated("orders", 0, 100, 70))
-    run.journal.by(2_000, 1, t.BecameLeader("orders", 0, 2, 70))
-    del run.journal.events[0]
-    run.end(acks_one=acks_one)
-    assert run.impact.verdict == verdict
+    run.ledger.writers[1].add_notes([GroupName(id_of(OFFSETS_TOPIC), 0, "billing")])
+    lose_power(run, OFFSETS_TOPIC, 30)
+    run.end()
+    [line] = describe_impact(run.impact, has_own_topic=True)
+    assert line.text.startswith("group billing may have lost commits, because __consumer_offsets")
+    assert (line.mark, run.impact.verdict) == ("warning", "ok")
 
 
-@pytest.mark.parametrize(("victim", "verdict"), [(1, "incomplete"), (3, "ok")])
-def test_a_former_leader_outside_the_isr_may_still_truncate_records(run, victim, verdict) -> None:
-    run.create("orders", [1, 2, 3])
+@pytest.mark.parametrize(("comes_back", "waited_ms"), [(False, 0), (True, 10_000)])
+def test_records_without_a_running_leader_are_not_checked(run, comes_back, waited_ms) -> None:
     run.begin()
-    run.journal.killed(1_000, victim)
-    isr = [id for id in (1, 2, 3) if id != victim]
-    run.decide(1_005, "orders", isr[0], isr, "died")
-    run.journal.ready(2_000, victim)
-    run.end(at=2_000, acks_one=["orders"])
-    assert run.impact.verdict == verdict
-    assert run.now_ms == (12_000 if victim == 1 else 2_000)
+    acknowledge(run.ledger.lead(1, 0), range(10))
+    run.ledger.kill(1)
+    processes = [replace(info, comes_back=comes_back) for info in run.description.processes]
+    run.description = replace(run.description, processes=processes)
+    assert run.end(at=0) == ["not checked for lost records, because no leader runs: orders-0"]
+    assert (run.impact.verdict, run.now_ms) == ("incomplete", waited_ms)
+
+
+@pytest.mark.parametrize("cause", ["restore", "deleted ledger", "earlier release", "no supervisor"])
+def test_unknown_losses_make_a_run_incomplete(run, cause: str) -> None:
+    control = run.connections.control
+    if cause == "earlier release":
+        control.find_losses = lambda: LedgerReport(begun_ns=0, unknown=NO_LEDGER)
+    run.begin()
+    if cause == "restore":
+        run.ledger.begin()
+    elif cause == "deleted ledger":
+        run.ledger.monitor.path_of(2).unlink()
+    elif cause == "no supervisor":
+        control.find_losses = Mock(side_effect=NotRunning("it has exited", "", ""))
+    [line] = run.end()
+    assert line.startswith("it is unknown whether acknowledged records are lost, because")
+    assert (run.impact.verdict, run.impact.are_losses_known) == ("incomplete", False)

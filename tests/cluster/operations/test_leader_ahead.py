@@ -21,19 +21,22 @@ LED = "broker 2 leads now; its log ended at 984"
             (2, 984, 132),
             [
                 LED,
-                "broker 1 is back, and has truncated 132 records that only it had",
-                "with acks=1 they were acknowledged before the kill, and are lost; with acks=all"
-                " they were not acknowledged",
+                "broker 1 is back, and has truncated 132 acknowledged records that only it had",
+                "they were acknowledged with acks=1, and are lost; with acks=all the leader would"
+                " have waited for its followers",
             ],
         ),
         (
             (2, 984, 0),
             [
                 LED,
-                "broker 1 is back, and nothing is lost: it had no record that broker 2 lacked",
-                "records are lost only if a producer writes to orders-0 during the pause",
+                "broker 1 is back, and nothing is lost: it had acknowledged no record that broker 2"
+                " lacked",
+                "records are lost only if a producer writes to orders-0 with acks=1 during the"
+                " pause",
             ],
         ),
+        ((2, 984, None), [LED, "broker 1 is back, but it is unknown whether records are lost"]),
         (
             (1, 984, 0),
             ["broker 1 leads again, as no follower could take over; nothing is lost"],
@@ -46,15 +49,12 @@ def test_each_step_has_a_sentence(seen: tuple[int, ...], texts: list[str]) -> No
     assert result.report_lines == [BEGIN, *texts]
 
 
-@pytest.mark.parametrize(("end_offset", "lost"), [(984, 0), (990, 6)])
-def test_the_loss_is_known_when_the_isr_is_reported_before_the_truncation(
-    end_offset: int, lost: int
-) -> None:
+def test_the_old_leader_is_back_when_it_is_in_the_isr_although_it_has_truncated_nothing() -> None:
     journal = FakeJournal()
     journal.by(1, 2, t.BecameLeader("orders", 0, 1, 984))
-    journal.by(2, 1, t.LogRecovered("orders", 0, end_offset, 0))
+    journal.by(2, 1, t.LogRecovered("orders", 0, 984, 0))
     journal.coordinator(3, t.IsrExpanded("orders", 0, [2, 3], [1, 2, 3]))
     log = _LedLog(epoch_before=0)
     for event in journal.events:
         _apply_event(log, event, killed=1)
-    assert log.lost == lost
+    assert log.is_back

@@ -44,18 +44,6 @@ def test_an_isr_change_gives_one_event_that_comes_from_the_controller() -> None:
     assert (segment.type, segment.process, segment.partition) == ("segment", 1, 0)
 
 
-@pytest.mark.parametrize("source", ["isr", "elr", "preferred", "none", "unclean", "lossy"])
-def test_an_unsafe_election_is_a_possible_loss_until_its_topic_is_deleted(source: str) -> None:
-    recorder, _ = make_recorder()
-    recorder.add_traces(COORDINATOR, 1, 1000, 0, [t.Elected("t", 2, -1, 1, 5, source)])
-    recorder.add_traces(COORDINATOR, 1, 2000, 0, [t.Elected("t", 2, 1, 2, 6, "isr")])
-    assert recorder.describe_losses()[0] == (
-        {"t": {2: 1000}} if source in ("unclean", "lossy") else {}
-    )
-    recorder.add_traces(COORDINATOR, 1, 3000, 0, [t.TopicDeleted("t")])
-    assert recorder.describe_losses()[0] == {}
-
-
 def test_a_refusal_is_one_event_although_several_brokers_report_it() -> None:
     recorder, events = make_recorder()
     for broker in (1, 2):
@@ -127,6 +115,10 @@ def test_a_text_says_only_what_its_trace_proves(trace: t.Trace, text: str) -> No
     assert events[0].text == text
 
 
+def test_no_two_kinds_of_events_have_the_same_name() -> None:
+    assert len(e.CLASSES) == len([*t.leaf_classes(t.Trace), *t.leaf_classes(e.SupervisorTrace)])
+
+
 def test_each_trace_has_an_event_type_and_a_text() -> None:
     examples = {bool: True, list[int]: [1], str: "x", int: 1}
     for kind in get_args(t.AnyTrace):
@@ -166,15 +158,6 @@ def test_an_event_has_the_kind_of_its_warning() -> None:
     recorder, events = make_recorder()
     recorder.add_traces(2, 4, 1000, 1, [t.Warned("a", t.WarningKind.LOG_DAMAGED)])
     assert events[0].fields.items() >= {"text": "a", "kind": "log damaged"}.items()
-
-
-def test_a_warning_of_lost_records_marks_its_partition_whatever_its_text() -> None:
-    recorder, events = make_recorder()
-    kind = t.WarningKind.COMMITTED_TRUNCATED
-    lost = t.Warned("other-1: a", kind, of_topic="orders", of_partition=2)
-    recorder.add_traces(2, 4, 1000, 1, [lost])
-    assert recorder.describe_losses()[0] == {"orders": {2: 1000}}
-    assert events[0].subject == "broker 2"
 
 
 def test_a_partition_of_consumer_offsets_is_not_shown_as_one_of_a_topic() -> None:

@@ -23,6 +23,7 @@ def described(*brokers: int) -> c.Description:
         restart="no",
         options={},
         processes=processes,
+        unknown_losses="",
     )
 
 

@@ -7,7 +7,7 @@ import time
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
 from kcluster.core import traces as t
-from kcluster.observe.event_traces import LogAtPowerLoss
+from kcluster.observe.event_traces import RecordsLost
 from kcluster.processes.supervisor.event_recorder import EventRecorder
 from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
 
@@ -45,16 +45,13 @@ class FakeJournal:
         self._did(at=at, type="chaos", event="Signalled", text="SIGKILL sent", id=id, fields=fields)
         self.died(at + 3, id)
 
-    def read_log(
-        self, at: float, id: int, tp: tuple[str, int], offsets: range, **flags: bool
-    ) -> None:
-        """The supervisor reads a log before a power loss damages it."""
-        trace = LogAtPowerLoss(offsets.start, offsets.stop, flags.get("is_damaged", True))
+    def lost_records(self, at: float, tp: tuple[str, int], offsets: range, reason: str) -> None:
+        """The supervisor finds a loss in the ledger."""
         wall_ms, ns = _times(at)
         self.recorder.add_supervisor_event(
-            trace,
+            RecordsLost(0, offsets[0], offsets[-1], is_upper_bound=False, reason=reason),
             "",
-            broker=id,
+            broker=NO_BROKER,
             incarnation=1,
             at_ms=wall_ms,
             monotonic_ns=ns,
