@@ -88,7 +88,7 @@ with Producer(cluster=cluster, acks=sys.argv[1]) as producer, Admin(cluster=clus
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize(("acks", "exit_code"), [("1", 10), ("all", 0)])
+@pytest.mark.parametrize(("acks", "exit_code"), [("1", 11), ("all", 0)])
 @pytest.mark.parametrize("code", [WRITES_UNTIL_ELECTION, WRITES_OVER_ZEROMQ], ids=["tcp", "zeromq"])
 def test_records_that_a_program_loses_with_acks_one_do_not_pass(
     tmp_path: Path, live_home: object, code: str, acks: str, exit_code: int
@@ -99,7 +99,7 @@ def test_records_that_a_program_loses_with_acks_one_do_not_pass(
     program = [sys.executable, "-c", code, acks]
     result = kcluster("chaos", "run", str(scenario), "--", *program)
     assert result.returncode == exit_code, result.stdout + result.stderr
-    assert ("theirs-0 may have lost acknowledged records" in result.stdout) == (acks == "1")
+    assert ("✗ theirs lost " in result.stdout) == (acks == "1")
 
 
 @pytest.mark.extended

@@ -30,8 +30,8 @@ def add_entries(directory: Path) -> list[Path]:
 
 def lasting_entries(directory: Path, added: Iterable[Path]) -> list[Path]:
     """Return the additions that no command may delete: those in the cluster's directory, in that of
-    a server, and in `snapshots`."""
-    names = (".", "coordinator", "snapshots", *(f"broker-{id}" for id in BROKERS))
+    a server, in `ledger` and in `snapshots`."""
+    names = (".", "coordinator", "ledger", "snapshots", *(f"broker-{id}" for id in BROKERS))
     return [path for path in added if path.parent in {directory / name for name in names}]
 
 
