@@ -101,7 +101,7 @@ def impact_sentence(impact: TopicImpact) -> str:
         case "incomplete" if losses:
             return f"{topics} may have lost acknowledged records"
         case "incomplete" if impact.unknown_losses:
-            return describe_unknown_losses(impact.unknown_losses)
+            return "the topics could not be checked for lost records"
         case "incomplete" if impact.unchecked:
             topics = join_truncated(sorted({tp.topic for tp in impact.unchecked}), NAMES_MAX)
             return f"{topics} could not be checked for lost records"

@@ -69,7 +69,8 @@ find out whether the cluster runs."""
 
 _LEFT_BY_USERS: Final = re.compile(
     r"\.|Thumbs\.db$|desktop\.ini$|Icon\r$"
-    r"|(#|Copy of )?(broker-[0-9]+|coordinator|logs|security|snapshots|cluster|lock)[^a-zA-Z0-9]"
+    r"|(#|Copy of )?(broker-[0-9]+|coordinator|ledger|logs|security|snapshots|cluster|lock)"
+    r"[^a-zA-Z0-9]"
 )
 """Matches the beginning of the names of hidden entries, of the files of file managers, and of
 backups of our entries."""
