@@ -1,210 +1,196 @@
-"""`kill-broker` names a loss exactly where a ledger of independent producers has one."""
+"""Each front end reports the losses that independent producers have seen, and no others.
+
+A case has a topic for each combination of acks=1, acks=all and transactions with 1 to 3 replicas.
+`tests/support/live/loss_checks.py` has the comparisons.
+"""
 
 from __future__ import annotations
 
-import contextlib
+import asyncio
 import json
-from collections import Counter
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
-from confluent_kafka import Producer
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka import Consumer, TopicPartition
 
-from kcluster import CheckFailed, Cluster
-from kcluster.basics.partitions import TopicPartition
+from kcluster import CheckFailed
+from tests.live.tui.test_top import Screen, make_top
 from tests.support.commands import kcluster
-from tests.support.live.command_line import ok
-from tests.support.live.killing import await_isr, read_all
-from tests.support.live.partition_writers import PartitionWriters
-from tests.support.waiting import wait_until
+from tests.support.live.loss_checks import check_cluster, check_report
+from tests.support.live.loss_faults import FAULTS, Scene, prepared_scene, stop_writing
+from tests.support.live.loss_front_ends import FRONT_ENDS, kill_broker, totals_in, totals_of
 
-pytestmark = [
-    pytest.mark.live,
-    pytest.mark.long(target="advice"),
-    pytest.mark.usefixtures("live_home"),
-    pytest.mark.timeout(240),
-]
+pytestmark = [pytest.mark.live, pytest.mark.usefixtures("live_home"), pytest.mark.timeout(240)]
 
-REPLICAS = {"one": [2], "two": [2, 1], "three": [2, 1, 3]}
-PARTITIONS = [TopicPartition(topic, index) for topic in REPLICAS for index in range(2)]
+long = pytest.mark.long(target="advice")
 
-POWER_LOSSES = {
-    "one broker": "2 --power-loss --wait recovered",
-    "one broker, silently": "2 --power-loss --silent --wait recovered",
-    "all brokers": "--all --power-loss --wait recovered",
-    "the machine": "--all --coordinator --power-loss --restart-after 1s --check",
+SCENARIOS = ("chaos-run", "Cluster.chaos")
+PLAIN_KILLS = ("plain-json", "plain-text", "Cluster.kill", "Cluster.failover")
+ONE_KILL = ("recovered", "check", "max-outage", *SCENARIOS, *PLAIN_KILLS)
+"""These front ends fit a fault that has to be prepared for each kill."""
+EVERY = (*ONE_KILL, "times")
+
+FRONT_ENDS_OF_FAULTS = {
+    "power-of-one": EVERY,
+    "power-of-one-silently": ("recovered", "check"),
+    "power-of-all": EVERY,
+    "power-of-all-when-idle": ("recovered",),
+    "power-of-the-machine": ("recovered", "check", "chaos-run"),
+    "power-in-three-commands": ONE_KILL,
+    "unclean-election": ONE_KILL,
+    "unclean-election-and-power": ("recovered",),
+    # --pause-followers allows neither --wait nor --check.
+    "paused-followers": ("max-outage", *SCENARIOS, *PLAIN_KILLS),
+    "delayed-link": EVERY,
+    "split": SCENARIOS,
+    "deleted-directories": ONE_KILL,
+    "cut-segments": ONE_KILL,
+    "removed-first-segment": ONE_KILL,
+    "deleted-directories-after-error": ("recovered", "Cluster.failover"),
+    "deleted-directories-after-close": ("recovered", "Cluster.failover"),
+    "ordinary-kill": EVERY,
+    "synced-power-of-all": EVERY,
+    "unclean-election-when-idle": ("recovered",),
+    "trim": ("recovered", "times", "Cluster.chaos", "plain-text"),
+    "trim-and-power-of-all": ("recovered",),
+    "retention": ("check", "times", "chaos-run", "Cluster.kill"),
+    "retention-and-power-of-all": ("recovered",),
+    "compaction": ("max-outage", "times", "Cluster.chaos", "plain-json"),
+    "reassignment": ("recovered", "chaos-run", "plain-json"),
+    "re-created-topics": ("recovered", "Cluster.chaos", "Cluster.failover"),
+    "only-unacknowledged-after-error": ("recovered", "Cluster.failover"),
+    "only-unacknowledged-after-close": ("recovered", "Cluster.failover"),
+}
+
+EXTENDED = {
+    ("power-of-all", "recovered"),
+    ("delayed-link", "Cluster.failover"),
+    ("deleted-directories", "Cluster.chaos"),
+    ("trim", "recovered"),
 }
 
 
-class Ledger:
-    """The records that a producer of confluent-kafka with acks=all had acknowledged."""
-
-    def __init__(self, cluster: Cluster, **config: str) -> None:
-        self.cluster = cluster
-        self.acknowledged: dict[tuple[TopicPartition, bytes], int] = {}
-        admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
-        topics = [
-            NewTopic(name, 2, replica_assignment=[replicas] * 2, config=config)
-            for name, replicas in (REPLICAS | {"unused": [2]}).items()
-        ]
-        for future in admin.create_topics(topics).values():
-            future.result()
-
-    def write(self, count: int = 2_000) -> None:
-        settings = {"acks": "all", "batch.num.messages": 20, "log_level": 0}
-        producer = Producer({"bootstrap.servers": self.cluster.bootstrap, **settings})
-        first = len(self.acknowledged)
-        for number in range(first, first + count):
-            for topic, index in PARTITIONS:
-                producer.produce(
-                    topic, b"-%d" % (number + 1), partition=index, on_delivery=self._note
-                )
-        assert producer.flush(60) == 0
-
-    def _note(self, error, message) -> None:
-        assert error is None, error
-        tp = TopicPartition(message.topic(), message.partition())
-        self.acknowledged[tp, message.value()] = message.offset()
-
-    def missing_offsets(self) -> dict[TopicPartition, list[int]]:
-        missing = dict(self.acknowledged)
-        for topic in REPLICAS:
-            for record in read_all(self.cluster.bootstrap, topic):
-                missing.pop((TopicPartition(topic, record.partition()), record.value()), None)
-        offsets: dict[TopicPartition, list[int]] = {}
-        for (tp, _), offset in missing.items():
-            offsets.setdefault(tp, []).append(offset)
-        return {tp: sorted(of_partition) for tp, of_partition in offsets.items()}
-
-    def kill(self, line: str) -> dict[TopicPartition, list[int]]:
-        """Return the offsets that the report names as lost."""
-        result = kcluster("kill-broker", *line.split(), "-c", self.cluster.name, "-o", "json")
-        losses = json.loads(result.stdout)["other_topics"]["losses"]
-        assert all(loss["is_certain"] for loss in losses), losses
-        named = {
-            TopicPartition(loss["topic"], loss["partition"]): list(
-                range(loss["first_offset"], loss["last_offset"] + 1)
-            )
-            for loss in losses
-        }
-        assert len(named) == len(losses)
-        assert result.returncode == 11 if losses else result.returncode == 0, result.stderr
-        return named
+def cases() -> Iterator[object]:
+    for fault in FAULTS:
+        for front_end in FRONT_ENDS_OF_FAULTS[fault]:
+            mark = pytest.mark.extended if (fault, front_end) in EXTENDED else long
+            yield pytest.param(fault, front_end, marks=mark, id=f"{fault}/{front_end}")
 
 
-@pytest.fixture
-def cluster(live_home: object) -> Iterator[Cluster]:
-    with Cluster(3) as started:
-        yield started
-
-
-@contextlib.contextmanager
-def busy_writers(cluster: Cluster, *, is_busy: bool) -> Iterator[PartitionWriters]:
-    with PartitionWriters(cluster.bootstrap) as writers:
-        writers.add(PARTITIONS if is_busy else [])
-        writers.wait_for_writes()
-        yield writers
-
-
-def assert_agrees(named, ledger: Ledger, writers: PartitionWriters, *, is_busy: bool) -> None:
-    missing = ledger.missing_offsets()
-    if is_busy:
-        writers.wait_for_writes()
-        assert named.keys() == missing.keys() | writers.partitions_with_losses()
-    else:
-        assert named == missing
-    counts = Counter()
-    for topic, of_topic in ledger.cluster.status().lost_records.items():
-        counts.update({TopicPartition(topic, index): count for index, count in of_topic.items()})
-    assert {tp: counts[tp] for tp in PARTITIONS if counts[tp]} == {
-        tp: len(offsets) for tp, offsets in named.items()
-    }
-
-
-@pytest.mark.parametrize("is_busy", [False, True], ids=["idle", "busy"])
-@pytest.mark.parametrize("name", POWER_LOSSES)
-def test_a_power_loss(cluster: Cluster, name: str, is_busy: bool) -> None:
-    ledger = Ledger(cluster)
-    ledger.write()
-    with busy_writers(cluster, is_busy=is_busy) as writers:
-        named = ledger.kill(POWER_LOSSES[name])
-        assert "one" in {tp.topic for tp in named}
-        assert_agrees(named, ledger, writers, is_busy=is_busy)
-
-
-@pytest.mark.parametrize("has_new_records", [False, True])
-@pytest.mark.parametrize("options", ["", "--power-loss"])
-def test_an_unclean_election(cluster: Cluster, options: str, has_new_records: bool) -> None:
-    ledger = Ledger(cluster, **{"unclean.leader.election.enable": "true"})
-    ledger.write()
-    cluster.stop(1, 3)
-    for topic in REPLICAS:
-        await_isr(cluster.bootstrap, topic, {2})
-    ledger.write(500 if has_new_records else 0)
-    with ThreadPoolExecutor(1) as threads, busy_writers(cluster, is_busy=False) as writers:
-        running = threads.submit(ledger.kill, f"2 {options} --restart-after 4s --wait recovered")
-        wait_until(
-            lambda: any(event.event == "Signalled" for event in cluster.events()), "the kill"
-        )
-        cluster.start(1, 3)
-        named = running.result()
-        assert ("three" in {tp.topic for tp in named}) == has_new_records
-        assert_agrees(named, ledger, writers, is_busy=False)
-
-
-@pytest.mark.parametrize("deletion", ["trim", "retention"])
-def test_deleted_records_are_no_loss(cluster: Cluster, deletion: str) -> None:
-    ledger = Ledger(cluster, **{"retention.ms": "3600000"})
-    ledger.write()
-    if deletion == "retention":
-        ok("clock", "advance", "2h", "-c", cluster.name)
-    for topic in REPLICAS:
-        if deletion == "trim":
-            ok("topic", "trim", topic, "--before", "end", "--yes", "-c", cluster.name)
-        assert read_all(cluster.bootstrap, topic) == []
-    assert ledger.kill(POWER_LOSSES["all brokers"]) == {}
-
-
-@pytest.mark.parametrize("is_set_in_time", [True, False])
-def test_the_setting_of_flush_messages_is_no_evidence(
-    cluster: Cluster, is_set_in_time: bool
+@pytest.mark.parametrize(("fault", "front_end"), list(cases()))
+def test_a_front_end_reports_what_the_producers_have_lost(
+    fault: str, front_end: str, tmp_path: Path
 ) -> None:
-    ledger = Ledger(cluster, **({"flush.messages": "1"} if is_set_in_time else {}))
-    ledger.write(200 if is_set_in_time else 2_000)
-    ok("topic", "alter", "one", "-X", "flush.messages=1", "-c", cluster.name)
-    named = ledger.kill(POWER_LOSSES["one broker"])
-    assert named == ledger.missing_offsets()
-    assert not (named and is_set_in_time)
-    assert ("lost" in ok("status", "-c", cluster.name)) == bool(named)
+    with prepared_scene(FAULTS[fault]) as scene:
+        report = FRONT_ENDS[front_end](scene, tmp_path)
+        check_report(scene, report, check_cluster(scene))
 
 
-def test_a_loss_whose_outcome_is_not_known_makes_the_check_incomplete(cluster: Cluster) -> None:
-    Ledger(cluster).write()
-    result = kcluster("kill-broker", "2", "--power-loss", "--check", "-c", cluster.name)
-    assert result.returncode == 10
-    assert "! one-0 and one-1 may have lost acknowledged records" in result.stdout
-    assert "unused" not in result.stdout.partition("had no leader")[0].rpartition("\n")[0]
+@long
+def test_the_tui_warns_of_the_same_losses() -> None:
+    async def read_warnings(cluster: str) -> str:
+        app = make_top(cluster)
+        async with app.run_test(size=(250, 50)) as pilot:
+            screen = Screen(app, pilot)
+            await screen.until_seen("warning", "acknowledged records are lost in")
+            return "\n".join(text for text, _ in app.view.warnings)
+
+    with prepared_scene(FAULTS["deleted-directories"]) as scene:
+        assert kill_broker(scene, "--wait elected").returncode == 0
+        ranges = check_cluster(scene)
+        assert totals_in(asyncio.run(read_warnings(scene.cluster.name))) == totals_of(ranges)
 
 
-def test_a_scenario_fails_in_python_and_in_junit(cluster: Cluster, tmp_path) -> None:
-    Ledger(cluster).write()
+@long
+def test_lost_commits_are_a_warning_that_names_the_group() -> None:
+    """The topics are synced, so the lost commits alone decide the exit code."""
+    fault = replace(
+        FAULTS["synced-power-of-all"],
+        prepare=None,
+        topic_config={"flush.messages": "1"},
+        cluster_config={},
+    )
+    with prepared_scene(fault) as scene:
+        settings = {"bootstrap.servers": scene.cluster.bootstrap, "log_level": 0}
+        consumer = Consumer(settings | {"group.id": "billing", "enable.auto.commit": False})
+        try:
+            for offset in range(1, 101):
+                commit = TopicPartition("all.r3", 0, offset, metadata="x" * 4_000)
+                consumer.commit(offsets=[commit], asynchronous=False)
+            result = kill_broker(scene, "--wait recovered")
+            [committed] = consumer.committed([TopicPartition("all.r3", 0)], timeout=30)
+        finally:
+            consumer.close()
+        lost_commits = 100 - max(committed.offset, 0)
+        assert lost_commits > 0
+        assert result.returncode == 0, result.stdout
+        [line] = [line for line in result.stdout.splitlines() if "billing" in line]
+        assert line.startswith("! group billing may have lost commits")
+        assert f" lost {lost_commits} acknowledged record" in line
+        status = kcluster("status", "-c", scene.cluster.name)
+        assert "group billing may have lost commits" in status.stdout + status.stderr
+        check_cluster(scene)
+
+
+@long
+@pytest.mark.parametrize("options", ["--check", "--times 1", "--max-outage 5m"])
+def test_a_run_is_incomplete_while_the_only_replica_is_down(options: str) -> None:
+    fault = replace(FAULTS["power-of-one"], prepare=stop_writing)
+    with prepared_scene(fault) as scene:
+        result = kcluster(*f"kill-broker 2 --power-loss {options} -c {scene.cluster.name}".split())
+        assert result.returncode == 10, result.stdout
+        [line] = [line for line in result.stdout.splitlines() if line.startswith("! not checked")]
+        assert line.endswith(": acks1.r1-0, all.r1-0 and transactions.r1-0")
+        check_cluster(scene)
+
+
+@long
+def test_a_plain_kill_does_not_call_an_unknown_loss_zero() -> None:
+    with prepared_scene(replace(FAULTS["power-of-one"], prepare=stop_writing)) as scene:
+        fields = json.loads(scene.run("kill-broker 2 -o json"))
+        assert (fields["losses"], fields["are_losses_known"]) == ([], False)
+        scene.cluster.repair()
+        assert scene.cluster.failover(2, power_loss=True, wait="detected").lost is None
+
+
+@long
+def test_a_late_setting_of_flush_messages_is_no_evidence(tmp_path: Path) -> None:
+    def set_flush_messages(scene: Scene) -> None:
+        stop_writing(scene)
+        for topic in scene.topics:
+            scene.run(f"topic alter {topic} -X flush.messages=1")
+
+    fault = replace(
+        FAULTS["power-of-one"],
+        prepare=set_flush_messages,
+        must_lose="none",
+        has_responses_under_way=False,
+    )
+    with prepared_scene(fault) as scene:
+        report = FRONT_ENDS["recovered"](scene, tmp_path)
+        check_report(scene, report, check_cluster(scene))
+
+
+@long
+def test_a_scenario_fails_in_python_and_in_junit(tmp_path: Path) -> None:
     scenario = tmp_path / "power.toml"
     step = 'when = "the load is writing"\nrun = "kill-broker 2 --power-loss --wait recovered"'
     scenario.write_text(f'duration = "4s"\n[[steps]]\n{step}')
-    chaos = cluster.chaos(scenario)
-    with pytest.raises(CheckFailed, match="acknowledged records lost in one"):
-        chaos.wait()
-    with pytest.raises(KeyError), chaos:
-        raise KeyError
-    with pytest.raises(CheckFailed), chaos:
-        raise SystemExit(0)
-    assert (chaos.report["verdict"], chaos.report["failed_steps"]) == ("lost", [])
-    junit = ElementTree.fromstring(ok("chaos", "report", "-o", "junit", "-c", cluster.name))
-    [failure] = junit.iter("failure")
-    assert failure.text.startswith("one lost ")
-    ok("topic", "delete", "one", "-c", cluster.name)
-    with pytest.raises(CheckFailed, match="exceeded --max-outage"):
-        cluster.chaos(scenario, max_outage=0.5).wait()
+    with prepared_scene(replace(FAULTS["power-of-one"], prepare=stop_writing)) as scene:
+        chaos = scene.cluster.chaos(scenario)
+        with pytest.raises(CheckFailed, match=r"acknowledged records lost in \w+\.r1"):
+            chaos.wait()
+        with pytest.raises(KeyError), chaos:
+            raise KeyError
+        with pytest.raises(CheckFailed), chaos:
+            raise SystemExit(0)
+        assert (chaos.report["verdict"], chaos.report["failed_steps"]) == ("lost", [])
+        junit = ElementTree.fromstring(scene.run("chaos report -o junit"))
+        [failure] = junit.iter("failure")
+        assert ".r1 lost " in failure.text
+        scene.run("topic delete acks1.r1 all.r1 transactions.r1")
+        with pytest.raises(CheckFailed, match="exceeded --max-outage"):
+            scene.cluster.chaos(scenario, max_outage=0.5).wait()
