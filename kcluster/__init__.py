@@ -72,6 +72,7 @@ if TYPE_CHECKING:
     from kcluster.tools.trials.report import TrialReport as TrialReport
     from kcluster.wire.bus.events import ClusterEvent as ClusterEvent
     from kcluster.wire.bus.faults import ActiveFault as ActiveFault
+    from kcluster.wire.bus.losses import Loss as Loss
     from kcluster.wire.bus.monitoring import ClientConnection as ClientConnection
     from kcluster.wire.security import Security as Security
 
@@ -105,6 +106,7 @@ _NAMES = {
     "tools.trials.report": "Report TrialFinding TrialReport",
     "wire.bus.events": "ClusterEvent",
     "wire.bus.faults": "ActiveFault",
+    "wire.bus.losses": "Loss",
     "wire.bus.monitoring": "ClientConnection",
     "wire.security": "Security",
 }

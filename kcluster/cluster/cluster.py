@@ -519,16 +519,19 @@ class Cluster:
         ended. `start`, `records`, `wait_for_leader`, `wait_for_isr` and `wait_for_group` then add
         the rest of the session to their default timeouts.
 
-        If the new leaders lack acknowledged records, a warning is logged, and nothing is raised."""
-        return self.failover(broker, *more, **options).ids[0]
+        If the new leaders lack acknowledged records, a warning is logged, and nothing is raised. To
+        find that out after writes with `acks=1`, the method waits up to 1 s for these leaders."""
+        result = process_control.failover(self._local, broker, more, options, needs_count=False)
+        return result.ids[0]
 
     @checks_arguments
     def failover(
         self, broker: Brokers | None = None, *more: BrokerLike, **options: Unpack[KillOptions]
     ) -> FailoverResult:
         """Kill processes as `kill` does, and return the steps of the failover, as in
-        `failover(leader_of="orders-0", wait="elected").steps`, and the number of lost records."""
-        return process_control.failover(self._local, broker, more, options)
+        `failover(leader_of="orders-0", wait="elected").steps`, and the number of lost records. For
+        that number, it waits up to 1 s for the new leaders."""
+        return process_control.failover(self._local, broker, more, options, needs_count=True)
 
     @checks_arguments
     def pause(

@@ -70,7 +70,7 @@ class FailoverResult(msgspec.Struct, frozen=True):
     """The steps of the failover, up to the one that `wait` names. Each has its `event`, and the
     `ms` since the kill."""
     lost: int | None = None
-    """How many acknowledged records are lost, at most, apart from those of internal topics. It is
+    """How many acknowledged records this kill has lost, at most, apart from internal topics. It is
     None if no loss is known but one is still possible, as while a partition has no leader."""
 
 
@@ -79,12 +79,16 @@ def failover(
     broker: Brokers | None,
     more: Sequence[BrokerLike],
     options: KillOptions,
+    *,
+    needs_count: bool,
 ) -> FailoverResult:
-    """Kill the processes that the arguments of `Cluster.failover` name, and return the steps."""
+    """Kill the processes that the arguments of `Cluster.failover` name, and return the steps.
+    Without `needs_count`, the result may lack `lost`, and comes sooner."""
     plan = _plan_kill(connection, broker, more, options)
     loss_watch = LossWatch(connection.of_thread)
     result = kill.execute_plan(connection.of_thread, connection.read_cluster_file(), plan)
-    lost = _log_and_count_losses(loss_watch.find_new_after_failover())
+    found = loss_watch.find_new_after_failover(waits_only_for_acks_1=not needs_count)
+    lost = _log_and_count_losses(found)
     if isinstance(error := result.error, TimedOut):
         raise ClusterTimeout(error.what, error.why, error.hint)
     if error is not None:

@@ -180,6 +180,7 @@ def build_snapshot(
         partitions.update(image, reports, now_ms, description.options)
     registered = image.brokers if image is not None else {}
     configs = image.configs if image is not None else {}
+    knows_losses = bool(description.losses) or not description.unknown_losses
     snapshot = ClusterSnapshot(
         schema=SCHEMA,
         name=description.name,
@@ -234,7 +235,7 @@ def build_snapshot(
         broker_session_ms=description.broker_session_ms,
         losses=description.losses,
         unknown_losses=description.unknown_losses,
-        possible_losses=last_loss_times(description.losses),
+        possible_losses=last_loss_times(description.losses) if knows_losses else None,
         lost_records=count_by_partition(description.losses),
     )
     return with_health(snapshot)

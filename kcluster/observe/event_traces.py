@@ -130,7 +130,7 @@ class RecordsLost(SupervisorTrace, frozen=True):
     first_offset: int
     last_offset: int
     is_upper_bound: bool
-    """Whether some of the offsets may be no acknowledged records."""
+    """Whether some of the offsets may not be acknowledged records."""
     reason: str
 
 

@@ -71,8 +71,17 @@ def summarize_losses(losses: Iterable[Loss]) -> Iterator[tuple[str, TopicPartiti
                 sum(len(loss.offsets) for loss in of_kind),
                 is_upper_bound=any(loss.is_upper_bound for loss in of_kind),
             )
-        names = join_truncated(dict.fromkeys(str(loss.tp) for loss in of_kind), PARTITIONS_NAMED)
+        names = _name_places([loss.tp for loss in of_kind])
         text = f"{what} in {names}, because {describe_causes(first.causes)}"
         if groups := [group for loss in of_kind for group in loss.groups]:
             text = f"{describe_lost_commits(groups)}: {text}"
         yield text, first.tp
+
+
+def _name_places(partitions: Iterable[TopicPartition]) -> str:
+    """Name a few partitions. With more, the first topic must not hide the others."""
+    distinct = list(dict.fromkeys(partitions))
+    if len(distinct) <= PARTITIONS_NAMED:
+        return join_truncated(map(str, distinct), PARTITIONS_NAMED)
+    topics = join_truncated(dict.fromkeys(tp.topic for tp in distinct), PARTITIONS_NAMED)
+    return f"{len(distinct):,} partitions of {topics}"

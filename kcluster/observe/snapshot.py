@@ -366,7 +366,7 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
     """Why there may be further losses; empty if the ledger is complete, or for any other Kafka."""
     possible_losses: dict[str, dict[int, int]] | None = None
     """The wall clock time in ms of the last of `losses`, by topic and partition. None for any other
-    Kafka."""
+    Kafka, and if no loss is known although there may be some."""
     lost_records: dict[str, dict[int, int]] = {}
     """The number of offsets in `losses`, by topic and partition."""
 

@@ -70,7 +70,7 @@ class ReportedLoss(msgspec.Struct, frozen=True, kw_only=True):
     records: int = 0
     """The number of lost offsets; 0 if it is not known."""
     is_upper_bound: bool = False
-    """Whether some of these offsets may be no acknowledged records."""
+    """Whether some of these offsets may not be acknowledged records."""
     first_offset: int = -1
     """With `last_offset`, the lost offsets; -1 if they are not known."""
     last_offset: int = -1

@@ -157,8 +157,8 @@ def kill_broker(
     if one of your topics has lost acknowledged records, an outage was longer than --max-outage, or
     --check finds lost, duplicated or reordered records, whatever else has failed. It is 10 when the
     check is incomplete, for example because a partition has no leader at the end. Any other kill
-    only warns of a loss. Without --check, --restart-after implies --wait recovered beside
-    --max-outage, and beside --times with --power-loss.
+    only warns of a loss. With --max-outage or --power-loss, the result is known only when the
+    broker is back, so such a command with --restart-after and no --check waits for the recovery.
 
     After a silent kill, the broker cannot register again until its session has ended. A restart of
     the coordinator begins that session anew; a restart of the cluster or a restored snapshot ends

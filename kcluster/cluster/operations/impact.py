@@ -5,8 +5,9 @@ state before the first fault --> faults --> state, journal and ledger --> TopicI
 
 from __future__ import annotations
 
+import contextlib
 from collections import Counter
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Container, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -14,7 +15,8 @@ from msgspec.structs import replace
 
 from kcluster.basics import clock
 from kcluster.basics.partitions import TopicPartition
-from kcluster.cluster.operations.loss_watch import LossWatch, partitions_that_can_be_led
+from kcluster.basics.process_ids import COORDINATOR
+from kcluster.cluster.operations.loss_watch import LossWatch, candidates_for_leader
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.config import Settings
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
@@ -34,6 +36,7 @@ from kcluster.observe.topic_impact import (
     report_loss,
 )
 from kcluster.processes.datadir.journal import events_after, last_events
+from kcluster.wire.bus.control import ProcessInfo
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.losses import LedgerReport
 
@@ -51,6 +54,7 @@ class _State(NamedTuple):
     snapshot: ClusterSnapshot
     has_metadata: bool
     """Whether a process has supplied the present metadata."""
+    processes: list[ProcessInfo]
 
 
 class ImpactWatch:
@@ -99,29 +103,39 @@ class ImpactWatch:
         )
 
     def _await_outcome(self, own_topics: Container[str]) -> LedgerReport:
-        """Read the ledger, when the user's partitions have the leaders that they will get without a
-        command. The report lists only these partitions as unchecked."""
+        """Read the ledger. If a partition of the user has no leader but will get one without a
+        command, wait for that leader. The report lists only the user's partitions as unchecked."""
         deadline_s = clock.monotonic() + OUTCOME_S
         while True:
             report = self._losses.find_new()
-            unchecked = [
+            unchecked = {
                 tp
                 for tp in report.unchecked
                 if is_users_topic(tp.topic)
                 if tp.topic not in own_topics and tp.topic not in self._left_over
-            ]
-            if not unchecked or clock.monotonic() >= deadline_s or not self._will_be_led(unchecked):
-                return replace(report, unchecked=unchecked)
+            }
+            is_leader_due = False
+            if unchecked:
+                with contextlib.suppress(UsageError):
+                    now = self._read_state()
+                    unchecked -= self._out_of_reach(now)
+                    is_leader_due = _will_be_led(unchecked, now)
+            if not is_leader_due or clock.monotonic() >= deadline_s:
+                return replace(report, unchecked=sorted(unchecked))
             clock.sleep(POLL_S)
 
-    def _will_be_led(self, partitions: Iterable[TopicPartition]) -> bool:
-        try:
-            if all(info.comes_back for info in self._connections.control.describe().processes):
-                return True
-            snapshot = self._read_state().snapshot
-        except UsageError:
-            return False
-        return not {it.tp for it in partitions_that_can_be_led(snapshot)}.isdisjoint(partitions)
+    def _out_of_reach(self, now: _State) -> set[TopicPartition]:
+        """Return the partitions whose complete replicas have been down during the whole run, so
+        that it has done nothing to their records."""
+        if self._before is None:
+            return set()
+        down = {info.state for info in self._before.processes if not info.state.pid}
+        still_down = {info.state.id for info in now.processes if info.state in down}
+        return {
+            partition.tp
+            for partition in self._before.snapshot.partitions
+            if (candidates := candidates_for_leader(partition)) and candidates <= still_down
+        }
 
     def _examine_outages(
         self, own_topics: Container[str], max_outage_ms: int | None
@@ -192,7 +206,7 @@ class ImpactWatch:
         self._options = description.options
         self._image = image or self._image
         snapshot = build_snapshot(description, self._image, reports={})
-        return _State(snapshot, has_metadata=image is not None)
+        return _State(snapshot, image is not None, description.processes)
 
     def _report(
         self, outage: PartitionOutage, reason: str, prevention: str, topic_partitions: int
@@ -210,6 +224,16 @@ class ImpactWatch:
             prevention=prevention,
             topic_partitions=topic_partitions,
         )
+
+
+def _will_be_led(partitions: set[TopicPartition], now: _State) -> bool:
+    """Whether one of these partitions will get a leader without a command."""
+    coming = {info.state.id for info in now.processes if info.comes_back}
+    return COORDINATOR in coming and any(
+        coming & candidates_for_leader(partition)
+        for partition in now.snapshot.partitions
+        if partition.tp in partitions
+    )
 
 
 def topic_settings(options: dict[str, str], image: ClusterImage) -> TopicSetting:

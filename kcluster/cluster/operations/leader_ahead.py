@@ -93,11 +93,12 @@ class LeaderAheadResult(msgspec.Struct, kw_only=True):
             texts[1:] = [f"{killed} leads again, as no follower could take over; nothing is lost"]
         elif self.lost == 0:
             texts.append(
-                f"{killed} is back, and nothing is lost: it had acknowledged no record that broker"
-                f" {self.leader} lacked"
+                f"{killed} is back, and no acknowledged record is lost, as broker {self.leader} had"
+                " them all"
             )
             texts.append(
-                f"records are lost only if a producer writes to {tp} with acks=1 during the pause"
+                f"to lose some, write to {tp} with acks=1 during the pause; records with acks=0"
+                " vanish too, but are never acknowledged"
             )
         return texts
 
@@ -179,7 +180,9 @@ def _count_losses(result: LeaderAheadResult, report: LedgerReport) -> None:
         for topic, of_topic in sorted(counts.items())
         for partition, count in sorted(of_topic.items())
     }
-    result.lost = None if report.unknown else sum(result.lost_by_partition.values())
+    count = sum(result.lost_by_partition.values())
+    is_unchecked = TopicPartition(result.topic, result.partition) in report.unchecked
+    result.lost = None if report.unknown or (is_unchecked and not count) else count
     result.is_upper_bound = any(loss.is_upper_bound for loss in report.losses)
 
 

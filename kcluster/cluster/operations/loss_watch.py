@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Final
 
 from msgspec.structs import replace
@@ -12,7 +11,7 @@ from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.errors import UsageError
 from kcluster.observe.build_status import build_snapshot, request_metadata_image
 from kcluster.observe.loss_lists import subtract_losses
-from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
+from kcluster.observe.snapshot import PartitionStatus
 from kcluster.wire.bus.losses import LedgerReport
 
 FAILOVER_S: Final = 1.0
@@ -37,14 +36,20 @@ class LossWatch:
             return replace(after, losses=subtract_losses(after.losses, before.losses))
         return replace(after, unknown=after.unknown or "the cluster was restored or started again")
 
-    def find_new_after_failover(self) -> LedgerReport:
-        """Like `find_new`, but first wait a moment for the new leaders that are about to begin."""
+    def find_new_after_failover(self, *, waits_only_for_acks_1: bool = False) -> LedgerReport:
+        """Like `find_new`, but first wait a moment for the new leaders that are about to begin.
+
+        An ordinary failover loses only records with acks=1. So a caller that needs no proof that
+        nothing is lost can return at once in any other case, with `waits_only_for_acks_1`."""
         deadline_s = clock.monotonic() + FAILOVER_S
-        report = self.find_new()
-        while report.unchecked and clock.monotonic() < deadline_s and self._is_leader_due(report):
-            clock.sleep(POLL_S)
+        while True:
+            asked_s = clock.monotonic()
             report = self.find_new()
-        return report
+            is_open = report.has_unchecked_acks_1 if waits_only_for_acks_1 else report.unchecked
+            if not is_open or asked_s > deadline_s or not self._is_leader_due(report):
+                return report
+            # With many partitions, the requests would otherwise slow down the failover.
+            clock.sleep(max(clock.monotonic() - asked_s, POLL_S))
 
     def _request_report(self) -> LedgerReport:
         try:
@@ -53,7 +58,7 @@ class LossWatch:
             return LedgerReport(begun_ns=0, unknown=error.what)
 
     def _is_leader_due(self, report: LedgerReport) -> bool:
-        """The coordinator replaces a paused or silently killed leader only after its session."""
+        """A paused or silently killed leader is replaced only when its session has expired."""
         try:
             description = self._connections.control.describe()
             states = [info.state for info in description.processes]
@@ -62,17 +67,15 @@ class LossWatch:
             return False
         snapshot = build_snapshot(description, image, reports={})
         unnoticed = {it.id for it in snapshot.brokers if it.state == "paused" or it.session_left_ms}
+        running = {broker.id for broker in snapshot.brokers if broker.state == "running"}
         unchecked = set(report.unchecked)
-        return any(
-            partition.tp in unchecked and partition.leader not in unnoticed
-            for partition in partitions_that_can_be_led(snapshot)
+        return snapshot.coordinator.state == "running" and any(
+            partition.leader not in unnoticed and running & candidates_for_leader(partition)
+            for partition in snapshot.partitions
+            if partition.tp in unchecked
         )
 
 
-def partitions_that_can_be_led(snapshot: ClusterSnapshot) -> Iterator[PartitionStatus]:
-    """Yield the partitions for which the coordinator can elect a running broker."""
-    if snapshot.coordinator.state == "running":
-        running = {broker.id for broker in snapshot.brokers if broker.state == "running"}
-        for partition in snapshot.partitions:
-            if running.intersection((*partition.isr, *partition.elr, *partition.last_known_elr)):
-                yield partition
+def candidates_for_leader(partition: PartitionStatus) -> set[int]:
+    """Return the brokers that the coordinator can elect without an unclean election."""
+    return {*partition.isr, *partition.elr, *partition.last_known_elr}

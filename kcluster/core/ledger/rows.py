@@ -175,7 +175,7 @@ class TopicName(msgspec.Struct, frozen=True, array_like=True, tag="topic"):
 
 class GroupName(msgspec.Struct, frozen=True, array_like=True, tag="group"):
     """A group that has committed offsets in this partition of `__consumer_offsets`. A loss in that
-    partition may remove each other trace of the group."""
+    partition may remove every other trace of the group."""
 
     topic_id: bytes
     partition: int

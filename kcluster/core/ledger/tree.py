@@ -47,7 +47,7 @@ class LostRange(NamedTuple):
     acks_all_end: int
     """None of the offsets from this one on was acknowledged with acks=all."""
     is_upper_bound: bool
-    """Whether some of the offsets may be no lost records: markers of transactions, records that
+    """Whether some of the offsets may not be lost records: markers of transactions, records that
     were never acknowledged, or records that compaction had removed."""
 
 
@@ -146,7 +146,8 @@ def _root_node(first: RowValues) -> _Node:
         acknowledged=range(first.log_start_offset, first.log_end_offset),
         acks_all_end=first.log_end_offset,
         has_gaps=True,
-        deleted=[],
+        # A leader acknowledges a repeated batch even if the log no longer has it.
+        deleted=[range(first.log_start_offset)],
     )
 
 

@@ -106,13 +106,14 @@ class LossMonitor:
     def begin(self) -> None:
         """Delete the old ledger, and begin a new one. No broker may run."""
         self._forget_all()
+        ledger = self._directory / "ledger"
         try:
-            (self._directory / "ledger").mkdir(exist_ok=True)
-            make_private(self._directory / "ledger")
+            ledger.mkdir(exist_ok=True)
+            make_private(ledger)
             for path in own_entries(self._directory, Entry.LEDGER, Entry.LEDGER_FILE):
                 path.unlink()
         except OSError as error:
-            self.unknown = f"the directory ledger cannot be used: {error.strerror}"
+            self.unknown = f"the directory {ledger} cannot be used: {error.strerror}"
 
     def path_of(self, broker: int) -> Path:
         return self._directory / "ledger" / process_name(broker)
@@ -145,6 +146,9 @@ class LossMonitor:
                     self._faults.note_unsafe_election(tp, elected.leader_epoch, elected.source)
             elif e.is_kind(event, t.TopicDeleted):
                 self._faults.unsafe_elections.pop(event.topic, None)
+                if self.unknown:  # The ledger is no longer read, so its note will not come.
+                    for partition in self._lossy:
+                        partition.is_deleted |= partition.found.tp.topic == event.topic
 
     # --- queries --------------------------------------------------------------------------
 
@@ -158,14 +162,18 @@ class LossMonitor:
         self._stale |= dict.fromkeys(self._partitions())
         await self.catch_up()
         unchecked = [
-            partition.found.tp
+            partition
             for partition in ([] if self.unknown else self._partitions())
             if partition.found.has_records and not self._is_leading(partition.entries[-1])
         ]
         return LedgerReport(
             begun_ns=self._begun_ns,
             losses=self._losses_of(list(self._lossy)),
-            unchecked=sorted(unchecked),
+            unchecked=sorted(partition.found.tp for partition in unchecked),
+            has_unchecked_acks_1=any(
+                newest.acknowledged_end > newest.acks_all_end
+                for newest in (partition.entries[-1].row.read() for partition in unchecked)
+            ),
             unknown=self.unknown,
         )
 

@@ -38,7 +38,7 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
     """With `last_offset`, the lost offsets; -1 for a possible loss."""
     last_offset: int = -1
     is_upper_bound: bool = False
-    """Whether some of the offsets may be no acknowledged records, such as markers of
+    """Whether some of the offsets may not be acknowledged records, such as markers of
     transactions."""
     groups: list[str] = []
     """In `__consumer_offsets`, the groups that have committed offsets in this partition."""
@@ -71,5 +71,7 @@ class LedgerReport(msgspec.Struct, frozen=True, tag=True, kw_only=True):
     unchecked: list[TopicPartition] = []
     """The partitions with acknowledged records whose newest leader no longer leads or runs. Only
     their next leader will show whether it has these records."""
+    has_unchecked_acks_1: bool = False
+    """Whether the last records of such a partition were acknowledged with acks=1."""
     unknown: str = ""
     """Why there may be further losses; empty if the ledger is complete."""

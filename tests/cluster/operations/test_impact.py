@@ -397,13 +397,37 @@ def test_lost_commits_name_their_groups_and_fail_no_run(run) -> None:
 
 @pytest.mark.parametrize(("comes_back", "waited_ms"), [(False, 0), (True, 10_000)])
 def test_records_without_a_running_leader_are_not_checked(run, comes_back, waited_ms) -> None:
+    run.create("orders", [1])
     run.begin()
     acknowledge(run.ledger.lead(1, 0), range(10))
     run.ledger.kill(1)
-    processes = [replace(info, comes_back=comes_back) for info in run.description.processes]
+    processes = [
+        replace(info, comes_back=comes_back and info.state.id != 3)
+        for info in run.description.processes
+    ]
     run.description = replace(run.description, processes=processes)
     assert run.end(at=0) == ["not checked for lost records, because no leader runs: orders-0"]
     assert (run.impact.verdict, run.now_ms) == ("incomplete", waited_ms)
+
+
+@pytest.mark.parametrize(("has_run", "verdict"), [(False, "ok"), (True, "incomplete")])
+def test_a_partition_that_was_down_during_the_whole_run_needs_no_check(run, has_run, verdict):
+    def describe_stopped(incarnation: int) -> None:
+        stopped = {"state": "stopped", "pid": 0, "incarnation": incarnation}
+        processes = [
+            replace(info, state=replace(info.state, **stopped)) if info.state.id == 1 else info
+            for info in run.description.processes
+        ]
+        run.description = replace(run.description, processes=processes)
+
+    run.create("orders", [1])
+    acknowledge(run.ledger.lead(1, 0), range(10))
+    run.ledger.kill(1)
+    describe_stopped(incarnation=1)
+    run.begin()
+    describe_stopped(incarnation=2 if has_run else 1)
+    run.end()
+    assert run.impact.verdict == verdict
 
 
 @pytest.mark.parametrize("cause", ["restore", "deleted ledger", "earlier release", "no supervisor"])

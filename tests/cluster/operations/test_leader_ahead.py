@@ -30,10 +30,9 @@ LED = "broker 2 leads now; its log ended at 984"
             (2, 984, 0),
             [
                 LED,
-                "broker 1 is back, and nothing is lost: it had acknowledged no record that broker 2"
-                " lacked",
-                "records are lost only if a producer writes to orders-0 with acks=1 during the"
-                " pause",
+                "broker 1 is back, and no acknowledged record is lost, as broker 2 had them all",
+                "to lose some, write to orders-0 with acks=1 during the pause; records with acks=0"
+                " vanish too, but are never acknowledged",
             ],
         ),
         ((2, 984, None), [LED, "broker 1 is back, but it is unknown whether records are lost"]),

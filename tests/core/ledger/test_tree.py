@@ -63,6 +63,11 @@ def test_records_that_were_never_acknowledged_are_no_loss() -> None:
     assert lost(leader(0, -1, range(0), range(90)), leader(1, 0, range(90))) == []
 
 
+def test_a_repeated_batch_that_was_deleted_before_the_start_is_no_loss() -> None:
+    first = leader(4, 3, range(3, 6), range(1))
+    assert lost(first) == lost(first, leader(5, 3, range(3, 6))) == []
+
+
 def test_an_empty_log_loses_all_that_no_leader_has_deleted() -> None:
     first = leader(0, -1, range(0), range(100), deleted_end=40)
     assert lost(first, leader(1)) == [(0, range(40, 100))]

@@ -36,7 +36,7 @@ COMMANDS = [
     ("produce {topic} value -c {name}", 200, GROUPS | {"rich"}),
     ("produce {topic} value -b {bootstrap}", 188, GROUPS | BUS | {"rich"}),
     ("status -c {name}", 112, KAFKA_CLIENT | RECORDS),
-    ("kill-broker 3 -c {name}", 136, KAFKA_CLIENT | RECORDS | {"rich"}),
+    ("kill-broker 3 -c {name}", 142, KAFKA_CLIENT | RECORDS | {"rich"}),
 ]
 
 

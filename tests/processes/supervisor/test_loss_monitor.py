@@ -11,8 +11,10 @@ from pathlib import Path
 import pytest
 
 from kcluster.core.ledger.rows import GroupName
+from kcluster.core.traces import TopicDeleted
 from kcluster.processes.supervisor import loss_monitor
 from kcluster.world import ledger_file
+from tests.support.observe.fake_journal import FakeJournal
 from tests.support.observe.fake_ledger import FakeLedger, acknowledge, id_of
 
 ORDERS = "orders", 0
@@ -194,3 +196,23 @@ def test_an_incomplete_ledger_keeps_its_losses_and_makes_others_unknown(
     report = ledger.report()
     assert report.unknown == f"the ledger of broker 3 is incomplete ({why})"
     assert [loss.offsets for loss in report.losses] == [range(100)]
+
+
+@pytest.mark.parametrize("acks", [1, -1])
+def test_the_report_says_whether_a_failover_can_still_lose_records(ledger, acks) -> None:
+    acknowledge(ledger.lead(1, 0), range(10), acks=acks)
+    assert not ledger.report().has_unchecked_acks_1
+    ledger.kill(1)
+    assert ledger.report().has_unchecked_acks_1 == (acks == 1)
+
+
+def test_a_warning_ends_with_its_topic_although_the_ledger_is_incomplete(ledger) -> None:
+    acknowledge(ledger.lead(1, 0), range(10))
+    ledger.lead(2, 1)
+    assert found(ledger)
+    ledger.monitor.path_of(3).unlink()
+    assert found(ledger) and ledger.monitor.unknown
+    journal = FakeJournal()
+    journal.coordinator(0, TopicDeleted("orders"))
+    ledger.monitor.on_events(journal.events)
+    assert found(ledger) == []
