@@ -276,7 +276,8 @@ def trim_all_and_swallow_responses(**effect: object) -> Callable[[Scene], None]:
 ALL_LOSE_POWER = Kill(BROKERS, power_loss=True)
 ALL_STAY_DOWN = Kill(BROKERS, restart_after_s=BY_HAND_S)
 SHORT_SEGMENTS = {"segment.ms": "400"}
-MOVABLE = tuple(stream.topic for stream in SAFE if stream.replicas < len(BROKERS))
+MOVABLE = tuple(it.topic for it in STREAMS if it.mode != "acks1" and it.replicas < len(BROKERS))
+"""With acks=1, even a single replica that moves may be ahead of its successor."""
 TRIMS = tuple(f"topic trim {stream.topic} --before end" for stream in SAFE)
 
 
