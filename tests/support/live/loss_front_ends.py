@@ -31,7 +31,8 @@ CAUSE_WORDS = {
 }
 
 WARNING = re.compile(
-    r"(up to )?([\d,]+) acknowledged records? (?:is|are) lost in (\S+).*because .*"
+    r"(up to )?([\d,]+) acknowledged records? (?:is|are) lost in "
+    r"(?:\d+ partitions of )?(\S+).*because .*"
 )
 
 COMMAND_S = 120
@@ -83,8 +84,8 @@ def totals_in(text: str) -> Totals:
     """Return what the warnings in a text say, apart from those of internal topics."""
     totals = {}
     for match in WARNING.finditer(text):
-        up_to, count, first_partition = match.groups()
-        if not first_partition.startswith("__"):
+        up_to, count, first_place = match.groups()
+        if not first_place.startswith("__"):
             causes = causes_in(match[0])
             assert causes not in totals, text
             totals[causes] = Total(int(count.replace(",", "")), bool(up_to))
