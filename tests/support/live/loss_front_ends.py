@@ -201,12 +201,13 @@ def _call_in_python(scene: Scene, method: Callable[..., Any], wait: str) -> tupl
 
 
 def cluster_kill(scene: Scene, _directory: Path) -> Report:
-    _, warnings = _call_in_python(scene, scene.cluster.kill, wait="elected")
+    """Unlike `failover`, `kill` waits for new leaders by itself only after writes with acks=1."""
+    _, warnings = _call_in_python(scene, scene.cluster.kill, wait="recovered")
     return Report(output=warnings, totals=totals_in(warnings))
 
 
 def cluster_failover(scene: Scene, _directory: Path) -> Report:
-    result, warnings = _call_in_python(scene, scene.cluster.failover, wait="recovered")
+    result, warnings = _call_in_python(scene, scene.cluster.failover, wait="elected")
     assert result.lost is not None, warnings
     return Report(output=warnings, totals=totals_in(warnings), lost=result.lost)
 
