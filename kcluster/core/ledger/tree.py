@@ -25,6 +25,10 @@ began: those of epoch 0 up to offset 60. It shares none of a side branch, such a
 Had the log of epoch 2 begun at offset 30, because a segment was missing, offsets 20 to 29 would be
 lost too. If a later leader continues epoch 1 instead, the loss moves to epoch 2.
 
+An empty log has no last record. Its parent is the leader that has deleted up to its start, or else
+the previous leader. It keeps none of that parent's records, but its leader may still acknowledge
+some of them in response to a repeated batch.
+
 What the first leader finds in its log counts as acknowledged, and is the root of the tree. The
 leader's epoch cache could not replace the parents, because a deletion removes its entries.
 """
@@ -71,15 +75,20 @@ class LeadershipTree:
         """`rows` are all rows of a partition, at least one, sorted by their leader epochs."""
         self._rows = rows
         self._nodes = {NO_EPOCH: _root_node(rows[0])}
+        self._deleters: dict[int, _Node] = {}
+        """The last leader that has moved the log start to an offset, by that offset."""
         for row in rows:
-            self._nodes[row.leader_epoch] = _leader_node(row, self._find_parent(row))
+            node = self._nodes[row.leader_epoch] = _leader_node(row, self._find_parent(row))
+            if node.deleted:
+                self._deleters[row.deleted_end] = node
         for node in reversed(self._nodes.values()):
             _hand_over_to_parent(node)
         self._mark_kept_records()
 
     def _find_parent(self, row: RowValues) -> _Node | None:
         if row.parent_epoch == NO_EPOCH:
-            return None
+            previous = next(reversed(self._nodes.values()))
+            return self._deleters.get(row.log_start_offset, previous)
         if row.parent_epoch in self._nodes:
             return self._nodes[row.parent_epoch]
         # The last record is older than the ledger. If its epoch is also older than the last one of
@@ -146,7 +155,7 @@ def _root_node(first: RowValues) -> _Node:
         acknowledged=range(first.log_start_offset, first.log_end_offset),
         acks_all_end=first.log_end_offset,
         has_gaps=True,
-        deleted=[],
+        deleted=[range(first.log_start_offset)],
     )
 
 
