@@ -15,4 +15,5 @@ What clients sent and received
     anomalies       lost, duplicated and reordered records, under the names that Jepsen gives them
     history         the sends and polls in which `anomalies` searches
     groups          the same for the members of consumer groups
+    losses          compares the losses in the ledger with those that have happened
 """
