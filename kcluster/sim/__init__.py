@@ -8,6 +8,7 @@ The simulated cluster
     state_machines, process, world  creates the real state machines, and carries out their turns
     network, disk, scheduler    what replaces ZeroMQ, the disk and the clock
     compactors                  the compactor processes
+    ledger                      the ledger of all brokers, in memory
 
 What happens in it
     random_options              draws the cluster, its load and its faults from the seed
@@ -16,7 +17,8 @@ What happens in it
     faults, disk_faults, file_faults, leader_faults
                                 inject general faults, disk faults, deleted and old files, and
                                 faults aimed at leaders and followers
-    old_leader, unclean_elections   short runs on a separate cluster, which may lose records
+    old_leader, unclean_elections, destruction
+                                short runs on a separate cluster, which may lose records
     liveness_phase              a last phase in which one disk stays slow
     state_checks/               what is checked during a run, and at its end
 

@@ -5,6 +5,7 @@
       network       messages between processes              delays, losses, cuts
       processes     the coordinator and the brokers         kill, pause, power failure
       connections   connections of clients to brokers
+      ledger        what the leaders have acknowledged      out of reach of all faults
       watchers      functions that are called after every turn of every process
 
 The simulated supervisor numbers incarnations, announces processes, and sends notices of their
@@ -18,20 +19,30 @@ from __future__ import annotations
 
 import hashlib
 import itertools
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from random import Random
 from typing import Protocol
 
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
 from kcluster.basics.restart_kind import RestartKind
+from kcluster.core.broker.broker import BrokerCore
 from kcluster.core.metadata.offset_files import read_applied_offset
 from kcluster.core.traces import Trace
-from kcluster.core.turn import ConnectionClosed, Event, Files, StateMachine
+from kcluster.core.turn import ConnectionClosed, Event, Files, Reply, StateMachine
 from kcluster.sim.compactors import SimCompactorPool
 from kcluster.sim.disk import SimDisk
+from kcluster.sim.ledger import SimLedger
 from kcluster.sim.network import EncodedMessage, NetworkConditions, SimNetwork
-from kcluster.sim.process import KILLED, RUNNING, STARTING, STOPPED, ClientFrame, SimProcess
+from kcluster.sim.process import (
+    KILLED,
+    RUNNING,
+    STARTING,
+    STOPPED,
+    ClientFrame,
+    RequestId,
+    SimProcess,
+)
 from kcluster.sim.scheduler import MS, Scheduler, fast_randint
 from kcluster.sim.world import SimWorld
 from kcluster.wire.bus import servers as bus
@@ -126,6 +137,7 @@ class SimCluster:
                 session_timeout_ms=session_ms,
             )
         self.connections = SimConnections(self)
+        self.ledger = SimLedger()
         self.compactors = SimCompactorPool(
             scheduler=self.scheduler,
             stream=self.named_random,
@@ -209,6 +221,7 @@ class SimCluster:
             random=self.named_random(f"world {max(id, 0)} {incarnation}"),
             post=process.add_to_inbox,
             tell=lambda trace: self._on_trace(process, trace),
+            on_replies=self.connections.run_finished_hooks,
         )
         world.sync_us = process.sync_us or self.sync_us
         world.wall_skew_ms = process.wall_skew_ms
@@ -225,7 +238,10 @@ class SimCluster:
             follows_silent_end=id in self.silent,
             applied_offset=max(read_applied_offset(other.disk) for other in brokers),
         )
-        process.begin_incarnation(incarnation, world, self.make[id](arguments))
+        core = self.make[id](arguments)
+        if isinstance(core, BrokerCore):
+            core.state.ledger = self.ledger
+        process.begin_incarnation(incarnation, world, core)
         for hook in self.starting_hooks:
             hook(process)
         process.schedule_first_turn()
@@ -460,6 +476,12 @@ class SimConnections:
         self._numbers = itertools.count(1)
         self._random = cluster.named_random("connections")
         self._left: list[tuple[ClientEndpoint, int, bytes]] = []
+        self.request_hooks: list[Callable[[int, bytes], None]] = []
+        """Called with the connection and the frame of each request that a client sends."""
+        self.finished_hooks: list[Callable[[Sequence[Reply]], None]] = []
+        """Called with the replies that a broker is about to send, even to closed connections."""
+        self.received_hooks: list[Callable[[RequestId], None]] = []
+        """Called when a response reaches a client that still waits for it."""
 
     def connect(self, id: int, client: ClientEndpoint) -> int | None:
         """Connect to a broker. Returns None when it does not run."""
@@ -474,6 +496,8 @@ class SimConnections:
         client_connection = self._open.get(connection)
         if client_connection is None:
             return
+        for hook in self.request_hooks:
+            hook(connection, frame)
         arrival = self._cluster.scheduler.now_us + fast_randint(self._random, CLIENT_DELAY_US)
         client_connection.to_broker_us = arrival = max(arrival, client_connection.to_broker_us)
 
@@ -496,6 +520,10 @@ class SimConnections:
                 connection.process.add_to_inbox(ConnectionClosed(connection.id))
                 connection.is_broken = True
                 self.close(connection.id)
+
+    def run_finished_hooks(self, replies: Sequence[Reply]) -> None:
+        for hook in self.finished_hooks:
+            hook(replies)
 
     def run_response_sent_hooks(self) -> None:
         left = self._left

@@ -11,6 +11,7 @@ that. So this run has a cluster of its own, which `LossReportChecker` checks ins
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
@@ -25,6 +26,7 @@ from kcluster.sim.cluster import SimCluster, seeded_random
 from kcluster.sim.process import SimProcess
 from kcluster.sim.random_options import SETTINGS
 from kcluster.sim.scheduler import MS
+from kcluster.sim.state_checks.ledger_observer import LedgerObserver
 from kcluster.sim.state_checks.loss_reports import LossReportChecker
 from kcluster.sim.state_machines import make_broker, make_controller
 
@@ -70,10 +72,11 @@ class OldLeaderRun:
         self._history = ClientHistory()
         self._clients = 0
         self.checker = LossReportChecker(self.cluster, TP)
+        self._ledger_observer = LedgerObserver(self.cluster)
 
-    def run(self) -> None:
-        """Raises InvariantViolated for an untrue report, and NotReached when the partition does not
-        recover in time."""
+    def run(self) -> Counter[str]:
+        """Return counts of rare states. Raises InvariantViolated for an untrue report, and
+        NotReached when the partition does not recover in time."""
         cluster = self.cluster
         old, *others = self._replicas
         behind, *complete = self._random.sample(others, len(others))
@@ -99,6 +102,7 @@ class OldLeaderRun:
         cluster.run(2 * FAULT_MS)
         self._await_isr(replicas)
         self.checker.check(self._history.sends, allows_unclean=self.allows_unclean)
+        return self._ledger_observer.check(self._history.sends)
 
     def _lead_with_old_files(self, old: int, behind: int) -> None:
         """Let the old copy lead. Its follower may take over, so that the new history has several

@@ -80,6 +80,10 @@ OLD_LEADER: Final = "an old leader"
 UNCLEAN_ELECTIONS: Final = "unclean elections"
 LOSS_RUNS: Final = (OLD_LEADER, UNCLEAN_ELECTIONS, "", "", "")
 """Each seed draws one of these: a short run in which records may be lost, or none."""
+DESTRUCTION: Final = "destructive faults"
+"""A further loss run, drawn separately."""
+DESTRUCTION_SEEDS: Final = 1 / 3
+"""The fraction of seeds with that run, among those without another loss run."""
 COMPACTED_SEEDS: Final = 0.3
 RETENTION_SEEDS: Final = 0.2
 KEEPS_TOMBSTONES_MS: Final = 24 * 3_600_000
@@ -132,7 +136,7 @@ class SimOptions:
     has_risky_cancellations: bool
     """Whether reassignments are cancelled while none of the original replicas runs."""
     loss_run: str
-    """The run of `LOSS_RUNS` with which the simulation begins, on a cluster of its own."""
+    """The loss run with which the simulation begins, on a cluster of its own; empty for none."""
     has_liveness_phase: bool
     snapshot_records: int
     """The number of metadata records between two snapshots; 0 for the controller's default."""
@@ -269,11 +273,17 @@ def draw_options(seed: int) -> SimOptions:
         retention_bytes=retention_bytes,
         changes=changes,
         has_risky_cancellations=wants_risky_cancellations and brokers == 5,
-        loss_run=seeded_random(seed, "loss run").choice(LOSS_RUNS),
+        loss_run=_draw_loss_run(seed),
         has_liveness_phase=seeded_random(seed, "liveness phase").random() < LIVENESS_SEEDS,
         snapshot_records=choice.choice([0, 20, 100]),
         settings=settings,
     )
+
+
+def _draw_loss_run(seed: int) -> str:
+    is_destructive = seeded_random(seed, "destructive run").random() < DESTRUCTION_SEEDS
+    loss_run = seeded_random(seed, "loss run").choice(LOSS_RUNS)
+    return loss_run or (DESTRUCTION if is_destructive else "")
 
 
 def _draw_share_group_count(random: Random) -> int:

@@ -1,6 +1,6 @@
 """Runs one simulation from a seed: load, faults, recovery, and the final checks.
 
-    loss run       in some seeds, a separate cluster loses records; its replicas have to stay equal
+    loss run       in some seeds, a separate cluster loses records, and has checks of its own
     start          the cluster starts, and topics are created
     fault phase    clients produce and consume while faults are injected. The invariants are
                    checked after every turn
@@ -9,6 +9,7 @@
                    all replicas are equal, and consumers have reached the end
     verdict        the history of the clients must have no anomalies and no unexpected errors
     liveness       in some seeds, one disk then stays slow, and the cluster has to make progress
+    ledger         the losses in the ledger must be those that have happened, as with acks=1
 
 `kcluster sim --seed N --trace` runs one simulation and prints its journal. `options` draws the
 properties of a seed, and `rare_states` counts the rare states that it reaches.
@@ -50,6 +51,7 @@ from kcluster.sim.clients.transactions import (
 )
 from kcluster.sim.clients.writer import SimTopicWriter
 from kcluster.sim.cluster import SimCluster, StateMachineArguments, seeded_random
+from kcluster.sim.destruction import DestructionRun
 from kcluster.sim.faults import SimFaultInjector
 from kcluster.sim.file_faults import ON_FILES
 from kcluster.sim.liveness_phase import LivenessPhase
@@ -59,6 +61,7 @@ from kcluster.sim.scheduler import MS
 from kcluster.sim.state_checks.cluster_observer import ClusterObserver
 from kcluster.sim.state_checks.exactly_once import check_processed_once
 from kcluster.sim.state_checks.final_checks import FinalChecks
+from kcluster.sim.state_checks.ledger_observer import LedgerObserver
 from kcluster.sim.state_checks.rare_states import RareStateCounter
 from kcluster.sim.state_machines import RACKS, SELECTOR, make_broker, make_controller
 from kcluster.sim.unclean_elections import UncleanElectionsRun
@@ -68,6 +71,12 @@ CONVERGE_BOUND_MS = 60_000
 """How long the cluster may take to recover. Longer than the slowest request and a session."""
 
 TOPIC = "orders"
+
+LOSS_RUN_TYPES: dict[str, type[OldLeaderRun | UncleanElectionsRun | DestructionRun]] = {
+    drawing.OLD_LEADER: OldLeaderRun,
+    drawing.UNCLEAN_ELECTIONS: UncleanElectionsRun,
+    drawing.DESTRUCTION: DestructionRun,
+}
 
 
 @dataclass(slots=True, kw_only=True)
@@ -173,6 +182,7 @@ class Simulation:
         cluster.compactors.operation_us = options.compactor_us
         cluster.network.conditions = options.conditions
         self.observer = ClusterObserver(cluster)
+        self.ledger_observer = LedgerObserver(cluster)
         self.rare = RareStateCounter(cluster, self.observer)
         self.observer.response_hooks.append(self.rare.count_response)
         self.history = ClientHistory()
@@ -255,11 +265,10 @@ class Simulation:
     def _run_with_losses(self) -> None:
         """Carry out the loss run. It shares the journal, and its warnings count as rare states."""
         name = self.options.loss_run
-        is_old_leader = name == drawing.OLD_LEADER
-        loss_run = OldLeaderRun(self.seed) if is_old_leader else UncleanElectionsRun(self.seed)
+        loss_run = LOSS_RUN_TYPES[name](self.seed)
         loss_run.cluster.journal = self.cluster.journal
         loss_run.cluster.listeners.append(self.rare.count_warning)
-        loss_run.run()
+        self.rare.reached.update(loss_run.run())
         self.cluster.log_line(f"the run with {name} has ended, and a new cluster starts")
 
     def _run_phases(self) -> SimulationResult:
@@ -330,6 +339,7 @@ class Simulation:
             for client in self.clients:
                 client.is_stopped = True
             LivenessPhase(cluster, self._new_observed_client).run()
+        self.rare.reached.update(self.ledger_observer.check(self.history.sends))
         return SimulationResult(
             seed=self.seed,
             options=self.options,

@@ -7,6 +7,7 @@ still has to hold after each round is that the in-sync replicas are equal (REP-1
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Final
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
@@ -20,6 +21,7 @@ from kcluster.sim.cluster import SimCluster, StateMachineArguments, seeded_rando
 from kcluster.sim.network import NetworkConditions
 from kcluster.sim.random_options import SETTINGS, SMALL_CREDIT_BYTES
 from kcluster.sim.state_checks.final_checks import read_all_records
+from kcluster.sim.state_checks.ledger_observer import LedgerObserver
 from kcluster.sim.state_machines import make_broker, make_controller
 
 TP: Final = TopicPartition("compacted", 0)
@@ -53,10 +55,11 @@ class UncleanElectionsRun:
         self.cluster.network.conditions = NetworkConditions(delay_us=(1_000, 5_000))
         self._history = ClientHistory()
         self._clients = 0
+        self._ledger_observer = LedgerObserver(self.cluster)
 
-    def run(self) -> None:
-        """Raises InvariantViolated when replicas differ, and NotReached when the partition does not
-        recover in time."""
+    def run(self) -> Counter[str]:
+        """Return counts of rare states. Raises InvariantViolated when replicas differ or the ledger
+        is wrong, and NotReached when the partition does not recover in time."""
         cluster = self.cluster
         cluster.start_all()
         admin = self._new_client()
@@ -68,6 +71,7 @@ class UncleanElectionsRun:
             cluster.start_all()
             cluster.run_until(self._is_in_sync, STEP_BOUND_MS, "all replicas are in sync")
             self._check_equal_replicas()
+        return self._ledger_observer.check(self._history.sends)
 
     def _lose_records(self) -> None:
         """Leave one replica behind, and then let replicas lead that have not caught up."""

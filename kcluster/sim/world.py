@@ -78,6 +78,8 @@ class SimWorld:
     post: Callable[[Event], None]
     tell: Callable[[Trace], None]
     """Called with each trace."""
+    on_replies: Callable[[Sequence[Reply]], None] = lambda replies: None
+    """Called with the replies of a turn before the first is sent, and so before a kill."""
     is_alive: bool = True
     sync_us: tuple[int, int] = (200, 3000)
     write_delay_us: int = 0
@@ -165,6 +167,7 @@ class SimWorld:
             self.network.send((self.id, self.incarnation), target, message, payload)
 
     def reply(self, replies: Sequence[Reply], closes: Sequence[int]) -> None:
+        self.on_replies(replies)
         for reply in replies:
             self._count_operation_or_crash()
             if reply.mute_ms:

@@ -218,7 +218,10 @@ class SimClient:
     # --- ClientEndpoint ------------------------------------------------------------------------
 
     def on_response(self, connection: int, frame: bytes) -> None:
-        if waiting := self._waiting.pop(request_id_of_response(connection, frame), None):
+        request_id = request_id_of_response(connection, frame)
+        if waiting := self._waiting.pop(request_id, None):
+            for hook in self.cluster.connections.received_hooks:
+                hook(request_id)
             waiting.done(waiting.decode_response(frame))
 
     def on_response_sent(self, connection: int, frame: bytes) -> None:

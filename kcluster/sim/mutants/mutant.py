@@ -28,7 +28,7 @@ class RequiredClientCounts(NamedTuple):
     kinds: tuple[str, ...] | None = None
     """The kinds of faults. With None, the seed decides."""
     loss_run: str = ""
-    """The run of `LOSS_RUNS` with which the simulation begins; empty for none."""
+    """The loss run with which the simulation begins; empty for none."""
     has_liveness_phase: bool = False
     """Whether the simulation ends with a disk that stays slow."""
 

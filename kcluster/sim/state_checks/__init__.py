@@ -8,6 +8,8 @@ fetch_sessions          checks that fetch sessions miss no change
 exactly_once            checks programs that process records exactly once
 final_checks            the checks after the last fault
 loss_reports            checks what brokers say about kept and lost records, where a loss is allowed
+ledger_observer         compares the ledger's losses with the responses and the leaders' logs
+leader_logs             reads which records each leader writes, deletes and compacts
 log_peek                reads batches of a log without changing its state
 rare_states             counts rare states, to see whether the seeds reach them
 """

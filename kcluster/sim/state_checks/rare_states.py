@@ -93,6 +93,9 @@ RARE_STATES: Final = {
     "reassignment complete": "a partition has all its new replicas",
     "reassignment cancelled": "a partition keeps its previous replicas",
     "replica moved away": "a broker deleted its replica after a reassignment",
+    "acknowledged record lost": "the ledger found a record that was lost after its response",
+    "loss without a response": "the ledger counted a record whose response never arrived",
+    "loss of compacted offsets": "the ledger counted a range that compaction had emptied",
 }
 """The name and meaning of each rare state. A summary also shows those that were never reached."""
 
