@@ -32,6 +32,7 @@ from kcluster.sim.cluster import NotReached, StepLimit
 from kcluster.sim.mutants.controller import CONTROLLER_MUTANTS
 from kcluster.sim.mutants.files import FILE_MUTANTS
 from kcluster.sim.mutants.group import GROUP_MUTANTS
+from kcluster.sim.mutants.ledger import LEDGER_MUTANTS
 from kcluster.sim.mutants.log import LOG_MUTANTS
 from kcluster.sim.mutants.mutant import Mutant, RequiredClientCounts
 from kcluster.sim.mutants.replication import REPLICATION_MUTANTS
@@ -41,7 +42,7 @@ from kcluster.sim.mutants.transaction import TRANSACTION_MUTANTS
 from kcluster.sim.parent_watch import exit_with_parent
 from kcluster.sim.simulation import Simulation
 
-MUTANTS = REPLICATION_MUTANTS | CONTROLLER_MUTANTS | LOG_MUTANTS | FILE_MUTANTS
+MUTANTS = REPLICATION_MUTANTS | CONTROLLER_MUTANTS | LOG_MUTANTS | FILE_MUTANTS | LEDGER_MUTANTS
 ALL_MUTANTS = MUTANTS | GROUP_MUTANTS | TRANSACTION_MUTANTS | SHARE_MUTANTS | STREAMS_MUTANTS
 
 STARTS = (1, 1001, 2001)
