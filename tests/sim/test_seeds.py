@@ -28,6 +28,11 @@ def test_a_cluster_survives_the_faults_of_a_seed(seed):
     assert result.has_passed, f"{result}\nreplay: {SimTrial(seed).replay_command('--trace')}"
 
 
+@pytest.mark.long
+def test_a_deletion_in_the_first_turn_of_a_leader_is_no_loss():
+    assert Simulation(166).run().has_passed
+
+
 @pytest.mark.extended
 @pytest.mark.parametrize("seed", quick_first([2, 3, 8, 9, 14, 15], 1))
 def test_a_seed_gives_the_same_result_with_any_hash_seed(seed):

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import NamedTuple
 
 from kcluster.basics.partitions import TopicPartition
@@ -50,7 +51,8 @@ class Leadership:
     facts: PartitionFacts
     start: int
     end: int
-    compactions: int
+    compactions: int | None = None
+    """The log's count of compactions when it was last read in full at the end of a turn."""
     records: set[RecordId] = field(default_factory=set)
     read_bytes: dict[str, int] = field(default_factory=dict)
     """How much of each segment has been read, by its path."""
@@ -68,6 +70,9 @@ class LeaderLogs:
         """For each broker, the last record with this content that it has had as a leader."""
         cluster.watchers.append(lambda process, _: self._read_changes(process))
         cluster.ending_hooks.append(lambda process, _: self._on_process_exit(process))
+        for process in cluster.processes.values():
+            # A broker may begin to lead, and delete records, in the same turn.
+            process.within_turn = partial(self._read_changes, process, is_turn_over=False)
 
     def identify(self, broker: int, content: RecordContent) -> WrittenRecord | None:
         """Return the record that a response of this broker refers to; None if no leader had it."""
@@ -86,12 +91,15 @@ class LeaderLogs:
         self._read_changes(process)
         self._leading.get(process.id, {}).clear()
 
-    def _read_changes(self, process: SimProcess) -> None:
+    def _read_changes(self, process: SimProcess, *, is_turn_over: bool = True) -> None:
+        """Follow the logs that a broker leads. Its files lag behind until its turn is over."""
         if not isinstance(process.core, BrokerCore):
             return
         leading = self._leading[process.id]
         for replica, leadership in list(leading.items()):
-            self._update(leadership)
+            self._note_deletions(leadership)
+            if is_turn_over:
+                self._read_changed_files(leadership)
             if replica.leader is None or replica.leader_epoch != leadership.leader_epoch:
                 del leading[replica]
         for replica in process.core.replicas.values():
@@ -110,20 +118,22 @@ class LeaderLogs:
             facts=newest.facts if newest is not None else PartitionFacts(replica.tp),
             start=log.log_start_offset,
             end=log.log_start_offset,
-            compactions=log.compactions,
         )
         if newest is None or newest.leader_epoch < leadership.leader_epoch:
             self.newest[key] = leadership
         self._read_new_records(leadership)
         return leadership
 
-    def _update(self, leadership: Leadership) -> None:
+    def _note_deletions(self, leadership: Leadership) -> None:
         log = leadership.replica.log
         if log.log_start_offset > leadership.start:
             leadership.start = log.log_start_offset
             deleted = {record for record in leadership.records if record.offset < leadership.start}
             leadership.records -= deleted
             leadership.facts.deleted |= deleted
+
+    def _read_changed_files(self, leadership: Leadership) -> None:
+        log = leadership.replica.log
         if log.compactions != leadership.compactions:
             leadership.compactions = log.compactions
             self._read_whole_log(leadership)
