@@ -1,4 +1,4 @@
-"""Keeps the losses of one partition, and gives each its cause when it is first found. No I/O.
+"""Keeps the losses of one partition, and gives each its cause. No I/O.
 
 The ledger says which records are lost (`core/ledger/tree.py`). Its rows also say between which two
 leaders that happened. The cause is what the supervisor has seen between these two.
@@ -39,13 +39,13 @@ class KnownFaults:
         of_topic.setdefault(tp.partition, {})[leader_epoch] = source
 
     def find_causes(
-        self, tp: TopicPartition, before: Leader, after: Leader, *, has_acks_all: bool
+        self, tp: TopicPartition, before: Leader, after: Leader, *, was_committed: bool
     ) -> list[LossCause]:
         """Say why the leader `after` lacked records that the leader `before` had."""
         elections = self.unsafe_elections.get(tp.topic, {}).get(tp.partition, {})
         epochs = range(before.row.leader_epoch + 1, after.row.leader_epoch + 1)
         sources = {source for epoch, source in elections.items() if epoch in epochs}
-        if not sources and not has_acks_all and after.broker != before.broker:
+        if not sources and not was_committed and after.broker != before.broker:
             return ["acks_1"]
         causes: list[LossCause] = []
         if before.row.incarnation in self.power_losses:
@@ -73,18 +73,17 @@ class PartitionLosses:
             losses.append(self._new_loss(["before_start"], now_ms))
         for lost in tree.find_losses():
             earlier = known[lost.leader_epoch]
-            parts = [
-                loss.with_offsets(offsets)
-                for loss in earlier
-                if (offsets := intersect(loss.offsets, lost.offsets))
-            ]
-            for offsets in subtract(lost.offsets, (loss.offsets for loss in earlier)):
+            times_ms = {intersect(loss.offsets, lost.offsets): loss.at_ms for loss in earlier}
+            new_parts = subtract(lost.offsets, (loss.offsets for loss in earlier))
+            times_ms |= dict.fromkeys(new_parts, now_ms)
+            parts = []
+            # Earlier parts are explained again, because an election's event may follow its row.
+            for offsets in filter(None, times_ms):
                 last = tree.last_leader_with(lost.leader_epoch, offsets.start)
-                has_acks_all = offsets.start < lost.acks_all_end
-                causes = faults.find_causes(
-                    self.tp, leaders[last], leaders[last + 1], has_acks_all=has_acks_all
-                )
-                parts.append(self._new_loss(causes, now_ms).with_offsets(offsets))
+                before, after = leaders[last : last + 2]
+                was_committed = offsets.start < max(lost.committed_end, before.row.committed_end)
+                causes = faults.find_causes(self.tp, before, after, was_committed=was_committed)
+                parts.append(self._new_loss(causes, times_ms[offsets]).with_offsets(offsets))
             losses += _join_parts(parts, lost)
         self.losses = losses
 

@@ -67,7 +67,7 @@ class LossWatch:
             return False
         snapshot = build_snapshot(description, image, reports={})
         unnoticed = {it.id for it in snapshot.brokers if it.state == "paused" or it.session_left_ms}
-        running = {broker.id for broker in snapshot.brokers if broker.state == "running"}
+        running = {it.id for it in snapshot.brokers if it.state in ("starting", "running")}
         unchecked = set(report.unchecked)
         return snapshot.coordinator.state == "running" and any(
             partition.leader not in unnoticed and running & candidates_for_leader(partition)

@@ -45,7 +45,8 @@ class RowValues(NamedTuple):
     # that sees a change of one of them also sees the changes of the later ones.
     acknowledged_count: int
     """How many offsets were acknowledged. It is less than their span if that has gaps."""
-    acks_all_end: int
+    committed_end: int
+    """All in-sync replicas are known to have had the records up to here."""
     acknowledged_end: int
     first_acknowledged: int
 
@@ -58,7 +59,7 @@ _HAS_ENDED: Final = RowValues._fields.index("has_ended")
 _DELETED_END: Final = RowValues._fields.index("deleted_end")
 _COMPACTED_END: Final = RowValues._fields.index("compacted_end")
 _COUNT: Final = RowValues._fields.index("acknowledged_count")
-_ACKS_ALL_END: Final = RowValues._fields.index("acks_all_end")
+_COMMITTED_END: Final = RowValues._fields.index("committed_end")
 _END: Final = RowValues._fields.index("acknowledged_end")
 _FIRST: Final = RowValues._fields.index("first_acknowledged")
 
@@ -120,7 +121,7 @@ class Row(msgspec.Struct, eq=False, gc=False):
             deleted_end=offsets.start,
             compacted_end=compacted_end,
             acknowledged_count=0,
-            acks_all_end=0,
+            committed_end=0,
             acknowledged_end=0,
             first_acknowledged=NO_OFFSET,
         )
@@ -146,6 +147,8 @@ class Acknowledgement(msgspec.Struct, gc=False):
     end_offset: int
     is_acks_all: bool
     is_duplicate: bool = False
+    high_watermark: int = 0
+    """The high watermark when the batch was appended."""
 
     def store(self) -> None:
         """Add the batch to its row. Call this just before the response is sent."""
@@ -160,8 +163,8 @@ class Acknowledgement(msgspec.Struct, gc=False):
         if end_offset > cells[_END]:
             cells[_END] = end_offset
             is_new = True
-        if self.is_acks_all and end_offset > cells[_ACKS_ALL_END]:
-            cells[_ACKS_ALL_END] = end_offset
+        committed_end = end_offset if self.is_acks_all else self.high_watermark
+        cells[_COMMITTED_END] = max(cells[_COMMITTED_END], committed_end)
         if is_new:
             cells[_COUNT] += end_offset - self.base_offset
 

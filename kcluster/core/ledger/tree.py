@@ -48,8 +48,8 @@ class LostRange(NamedTuple):
     leader_epoch: int
     """The epoch that wrote the records; NO_EPOCH for those that the first leader has found."""
     offsets: range
-    acks_all_end: int
-    """None of the offsets from this one on was acknowledged with acks=all."""
+    committed_end: int
+    """The offsets below this one were committed, so no ordinary election can have lost them."""
     is_upper_bound: bool
     """Whether some of the offsets may not be lost records: markers of transactions, records that
     were never acknowledged, or records that compaction had removed."""
@@ -63,7 +63,7 @@ class _Node:
     parent: _Node | None
     begin: int
     acknowledged: range
-    acks_all_end: int
+    committed_end: int
     has_gaps: bool
     deleted: list[range]
     kept: range = range(0)
@@ -111,7 +111,7 @@ class LeadershipTree:
             LostRange(
                 leader_epoch=node.leader_epoch,
                 offsets=offsets,
-                acks_all_end=node.acks_all_end,
+                committed_end=node.committed_end,
                 is_upper_bound=node.has_gaps or offsets.start < compacted_end,
             )
             for node in self._nodes.values()
@@ -153,7 +153,7 @@ def _root_node(first: RowValues) -> _Node:
         parent=None,
         begin=0,
         acknowledged=range(first.log_start_offset, first.log_end_offset),
-        acks_all_end=first.log_end_offset,
+        committed_end=first.log_end_offset,
         has_gaps=True,
         # A leader acknowledges a repeated batch even if the log no longer has it.
         deleted=[range(first.log_start_offset)],
@@ -168,7 +168,7 @@ def _leader_node(row: RowValues, parent: _Node | None) -> _Node:
         parent=parent,
         begin=row.log_end_offset,
         acknowledged=acknowledged,
-        acks_all_end=row.acks_all_end,
+        committed_end=row.committed_end,
         has_gaps=row.acknowledged_count != len(acknowledged),
         deleted=[deleted] if deleted else [],
     )
@@ -192,4 +192,4 @@ def _hand_over_to_parent(node: _Node) -> None:
         span = range(parts[0].start, parts[-1].stop)
         parent.has_gaps |= span != parent.acknowledged and (node.has_gaps or len(parts) > 1)
         parent.acknowledged = span
-        parent.acks_all_end = max(parent.acks_all_end, min(node.acks_all_end, repeated.stop))
+        parent.committed_end = max(parent.committed_end, min(node.committed_end, repeated.stop))

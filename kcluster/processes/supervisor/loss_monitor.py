@@ -100,6 +100,8 @@ class LossMonitor:
         """The leaders that have a successor and whose process runs, each with its row's last
         revision. They may still acknowledge records."""
         self._lossy: dict[_Partition, None] = {}
+        self._unsafely_elected: set[TopicPartition] = set()
+        """The partitions whose losses may have got a new cause since the last refresh."""
 
     # --- what the supervisor does and sees ------------------------------------------------
 
@@ -144,6 +146,7 @@ class LossMonitor:
                 if elected.source in UNSAFE_SOURCES:
                     tp = TopicPartition(event.topic, event.partition)
                     self._faults.note_unsafe_election(tp, elected.leader_epoch, elected.source)
+                    self._unsafely_elected.add(tp)
             elif e.is_kind(event, t.TopicDeleted):
                 self._faults.unsafe_elections.pop(event.topic, None)
                 if self.unknown:  # The ledger is no longer read, so its note will not come.
@@ -171,7 +174,7 @@ class LossMonitor:
             losses=self._losses_of(list(self._lossy)),
             unchecked=sorted(partition.found.tp for partition in unchecked),
             has_unchecked_acks_1=any(
-                newest.acknowledged_end > newest.acks_all_end
+                newest.acknowledged_end > newest.committed_end
                 for newest in (partition.entries[-1].row.read() for partition in unchecked)
             ),
             unknown=self.unknown,
@@ -222,6 +225,9 @@ class LossMonitor:
         if self.unknown:
             return True
         self._check_deposed_leaders()
+        if elected := self._unsafely_elected:
+            self._stale |= {it: None for it in self._lossy if it.found.tp in elected and it.entries}
+            elected.clear()
         deadline_s = time.monotonic() + PORTION_S
         while self._stale:
             partition, _ = self._stale.popitem()

@@ -44,7 +44,7 @@ def test_a_batch_is_noted_with_its_response(acks: int, at_once: int, in_the_end:
     assert ledger.acknowledged == [at_once]
     harness.deliver()
     assert ledger.acknowledged == [in_the_end]
-    assert ledger.rows[0].read().acks_all_end == (2 if acks == -1 else 0)
+    assert ledger.rows[0].read().committed_end == (2 if acks == -1 else 0)
 
 
 def test_the_fast_path_notes_its_batches() -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.core.ledger.rows import GroupName
-from kcluster.core.traces import TopicDeleted
+from kcluster.core.traces import Elected, TopicDeleted
 from kcluster.processes.supervisor import loss_monitor
 from kcluster.world import ledger_file
 from tests.support.observe.fake_journal import FakeJournal
@@ -51,6 +51,23 @@ def test_a_loss_has_its_cause(ledger, acks, loses_power, successor, source, caus
     ledger.lead(successor, 2, found=range(70), parent=0, source=source)
     ledger.lead(3, 3, found=range(70), parent=0)
     assert found(ledger) == [(range(70, 100), causes)]
+
+
+@pytest.mark.parametrize(("kept", "cause"), [(79, "files"), (80, "acks_1")])
+def test_acks_1_is_no_cause_for_records_that_all_followers_had(ledger, kept, cause) -> None:
+    acknowledge(ledger.lead(1, 0), range(100), acks=1, high_watermark=80)
+    ledger.lead(2, 1, found=range(kept), parent=0, source="elr")
+    assert found(ledger) == [(range(kept, 100), [cause])]
+
+
+def test_the_cause_is_corrected_if_the_election_arrives_after_the_row(ledger) -> None:
+    acknowledge(ledger.lead(1, 0), range(100))
+    ledger.lead(2, 1, found=range(70), parent=0)
+    assert found(ledger) == [(range(70, 100), ["files"])]
+    journal = FakeJournal()
+    journal.coordinator(0, Elected("orders", 0, 1, 2, 1, "unclean"))
+    ledger.monitor.on_events(journal.events)
+    assert found(ledger) == [(range(70, 100), ["unclean_election"])]
 
 
 def test_a_second_loss_of_the_same_leaders_records_has_its_own_cause(ledger) -> None:

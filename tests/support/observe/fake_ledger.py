@@ -19,8 +19,8 @@ def id_of(topic: str) -> bytes:
     return topic.encode().ljust(16)[-16:]
 
 
-def acknowledge(row: Row, offsets: range, *, acks: int = -1, is_duplicate: bool = False) -> None:
-    Acknowledgement(row, ("", 0), offsets.start, offsets.stop, acks == -1, is_duplicate).store()
+def acknowledge(row: Row, offsets: range, *, acks: int = -1, **fields) -> None:
+    Acknowledgement(row, ("", 0), offsets.start, offsets.stop, acks == -1, **fields).store()
 
 
 class FakeLedger:

@@ -236,10 +236,17 @@ def _append_batch(
         pending_work.on_leader_append(replica, appended.base_offset, end_offset, records)
     row = replica.log.ledger_row
     assert row is not None
+    high_watermark = replica.log.high_watermark
     delayed.acknowledgements[index] = Acknowledgement(
-        row, replica.tp, appended.base_offset, end_offset, acks == ALL, appended.is_duplicate
+        row,
+        replica.tp,
+        appended.base_offset,
+        end_offset,
+        acks == ALL,
+        appended.is_duplicate,
+        high_watermark,
     )
-    if acks == ALL and end_offset > replica.log.high_watermark:
+    if acks == ALL and end_offset > high_watermark:
         leader.waiting_for_commit.add(end_offset, delayed, index)
         delayed.waiting[index] = appended
     elif acks == 1 and end_offset > leader.position:
