@@ -121,8 +121,9 @@ class Cluster:
     Several threads can use it at the same time, and forked child processes, which cannot end it.
 
     Methods that take processes accept brokers, or a role: `leader_of`, `follower_of` (one follower)
-    or `followers_of` a partition such as "orders-0", `coordinator_of` a consumer group, or
-    `controller=True`. Only running brokers count as followers, except in `start` and `resume`.
+    or `followers_of` a partition such as "orders-0", `coordinator_of` a consumer group, the name of
+    a `rack`, or `controller=True`. Only running brokers count as followers, except in `start` and
+    `resume`.
 
     `start` and `resume` return the ids of all their processes, and the other methods the id of the
     first one. The id of the coordinator is 0, or -2 if a broker has the id 0.

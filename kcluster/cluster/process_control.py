@@ -19,7 +19,7 @@ from kcluster.cluster.local_connection import LocalConnection
 from kcluster.cluster.operations import kill
 from kcluster.cluster.operations.loss_watch import LossWatch
 from kcluster.cluster.process_lookup import RoleSelector
-from kcluster.cluster.process_selector import ProcessSelector
+from kcluster.cluster.process_selector import ALIVE, ProcessSelector
 from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.cluster.user_warnings import warn_caller
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
@@ -171,13 +171,15 @@ def resolve_processes(
     broker: Brokers | None,
     more: Sequence[BrokerLike],
     role: RoleSelector,
-    states: Sequence[ProcessStateName] = ("running",),
+    states: Sequence[ProcessStateName] = (),
 ) -> list[int]:
-    """Return the ids of the processes that the checked arguments of a method name. A follower has
-    to be in one of these states."""
+    """Return the ids of the processes that the checked arguments of a method name. A follower or a
+    broker of a rack has to be in one of these states. By default, a follower has to run, and a
+    broker of a rack may also be paused."""
     process_lookup.require_one_process_selector(broker=broker, **role)
     if broker is None:
         selector = ProcessSelector(**cast("dict[str, Any]", role))
+        states = states or (("running",) if selector.rack is None else ALIVE)
         return [*selector.resolve(connection.of_thread, states), *_bus_addresses(connection, more)]
     ids = _bus_addresses(connection, [*cast("list[int]", broker), *more])
     if not ids:

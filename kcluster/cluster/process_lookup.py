@@ -5,6 +5,7 @@ a leader              kill(leader_of="orders-0")
 a follower            kill(follower_of="orders-0")       the first one that is in sync and runs
 all followers         kill(followers_of="orders-0")      those that run
 a group coordinator   kill(coordinator_of="billing")     of this consumer group
+a rack                kill(rack="a")
 the coordinator       kill(controller=True)
 """
 
@@ -36,6 +37,7 @@ class RoleSelector(TypedDict, total=False):
     follower_of: PartitionOrTopic | None
     followers_of: PartitionOrTopic | None
     coordinator_of: GroupLike | None
+    rack: str | None
     controller: bool | None
 
 

@@ -19,6 +19,7 @@ from kcluster.cli.framework.broker_selectors import (
     FollowersOf,
     Ids,
     LeaderOf,
+    Rack,
     RandomOne,
     all_broker_ids,
     parse_selector,
@@ -71,6 +72,7 @@ def start_broker(
     leader_of: LeaderOf = None,
     followers_of: FollowersOf = None,
     coordinator_of: CoordinatorOf = None,
+    rack: Rack = None,
     timeout: Timeout = "30s",
 ) -> None:
     """Start brokers and wait until they are ready.
@@ -127,6 +129,7 @@ def stop_broker(
     leader_of: LeaderOf = None,
     followers_of: FollowersOf = None,
     coordinator_of: CoordinatorOf = None,
+    rack: Rack = None,
     timeout: Timeout = "30s",
 ) -> None:
     """Shut brokers down cleanly.
@@ -156,6 +159,7 @@ def restart_broker(
     leader_of: LeaderOf = None,
     followers_of: FollowersOf = None,
     coordinator_of: CoordinatorOf = None,
+    rack: Rack = None,
     timeout: Timeout = "30s",
 ) -> None:
     """Shut brokers down cleanly and start them again.
@@ -184,6 +188,7 @@ def pause_broker(
     leader_of: LeaderOf = None,
     followers_of: FollowersOf = None,
     coordinator_of: CoordinatorOf = None,
+    rack: Rack = None,
     for_time: str | None = option("--for TIME", "Resume them after this time."),
 ) -> None:
     """Suspend brokers with SIGSTOP.
@@ -213,6 +218,7 @@ def resume_broker(
     leader_of: LeaderOf = None,
     followers_of: FollowersOf = None,
     coordinator_of: CoordinatorOf = None,
+    rack: Rack = None,
 ) -> None:
     """Resume paused brokers.
 

@@ -25,6 +25,7 @@ from kcluster.cli.framework.broker_selectors import (
     FollowersOf,
     Ids,
     LeaderOf,
+    Rack,
     RandomOne,
     parse_selector,
 )
@@ -87,6 +88,7 @@ def kill_broker(
     leader_of: LeaderOf = None,
     followers_of: FollowersOf = None,
     coordinator_of: CoordinatorOf = None,
+    rack: Rack = None,
     pause_followers: bool = flag(
         "--pause-followers",
         "With --leader-of: pause the followers for a second before the kill, so that they"

@@ -43,6 +43,9 @@ CoordinatorOf = Annotated[
         "Apply the command to the broker that coordinates this group. The group need not exist.",
     ),
 ]
+Rack = Annotated[
+    str | None, shared_option("--rack NAME", "Apply the command to the brokers of this rack.")
+]
 
 SELECTORS: Final = (
     "ids",
@@ -52,6 +55,7 @@ SELECTORS: Final = (
     "leader_of",
     "followers_of",
     "coordinator_of",
+    "rack",
 )
 """The names of these parameters, of which a command needs at least one."""
 
@@ -78,6 +82,7 @@ def parse_selector(context: typer.Context) -> ProcessSelector:
         leader_of=partition("--leader-of", params["leader_of"]),
         followers_of=partition("--followers-of", params["followers_of"]),
         coordinator_of=params["coordinator_of"],
+        rack=params["rack"],
     )
     if selector == ProcessSelector():
         require_broker_ids(params["ids"], command, traits_of(context.command).example)
