@@ -515,10 +515,10 @@ class Cluster:
         """End processes with SIGKILL, and return the id of the first. They stay down until `start`.
 
         The options are those of `kcluster kill-broker`: `random` with its `seed`, `signal`,
-        `silent`, `power_loss`, `pause_followers`, `restart_after`, `wait` and `timeout`. With
-        `silent`, and always with `like_kafka`, a broker leads its partitions until its session has
-        ended. `start`, `records`, `wait_for_leader`, `wait_for_isr` and `wait_for_group` then add
-        the rest of the session to their default timeouts.
+        `silent`, `power_loss`, `wipe`, `pause_followers`, `restart_after`, `wait` and `timeout`.
+        With `silent`, and always with `like_kafka`, a broker leads its partitions until its session
+        has ended. `start`, `records`, `wait_for_leader`, `wait_for_isr` and `wait_for_group` then
+        add the rest of the session to their default timeouts.
 
         If the new leaders lack acknowledged records, a warning is logged, and nothing is raised."""
         return self.failover(broker, *more, **options).ids[0]
@@ -529,7 +529,7 @@ class Cluster:
     ) -> FailoverResult:
         """Kill processes as `kill` does, and return the steps of the failover, as in
         `failover(leader_of="orders-0", wait="elected").steps`, and the number of lost records."""
-        return process_control.failover(self._local, broker, more, options)
+        return process_control.failover(self._local, broker, more, options, self._caller)
 
     @checks_arguments
     def pause(

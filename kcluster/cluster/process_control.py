@@ -26,6 +26,7 @@ from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.errors import ArgumentError, InvalidInput, TimedOut
 from kcluster.observe.failover_steps import FailoverStep
 from kcluster.observe.loss_texts import summarize_losses
+from kcluster.supervisor_client.deletion import Caller, DeletionPermit, permit_deletion
 from kcluster.supervisor_client.process_commands import ProcessCommand
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.losses import LedgerReport
@@ -40,6 +41,7 @@ class KillOptions(RoleSelector, total=False):
     signal: str
     silent: bool
     power_loss: bool
+    wipe: bool
     pause_followers: bool
     restart_after: float | None
     wait: str
@@ -79,9 +81,11 @@ def failover(
     broker: Brokers | None,
     more: Sequence[BrokerLike],
     options: KillOptions,
+    caller: Caller,
 ) -> FailoverResult:
     """Kill the processes that the arguments of `Cluster.failover` name, and return the steps."""
-    plan = _plan_kill(connection, broker, more, options)
+    permit = permit_deletion(connection.directory, "wipe", caller) if options.get("wipe") else None
+    plan = _plan_kill(connection, broker, more, options, permit)
     loss_watch = LossWatch(connection.of_thread)
     result = kill.execute_plan(connection.of_thread, connection.read_cluster_file(), plan)
     lost = _log_and_count_losses(loss_watch.find_new_after_failover())
@@ -110,6 +114,7 @@ def _plan_kill(
     broker: Brokers | None,
     more: Sequence[BrokerLike],
     options: KillOptions,
+    wipe_permit: DeletionPermit | None,
 ) -> kill.KillPlan:
     role: Any = {name: value for name, value in options.items() if name not in _NO_ROLES}
     is_random = options.get("random")
@@ -134,6 +139,7 @@ def _plan_kill(
             pauses_followers=pauses_followers,
             signal=options.get("signal", "KILL"),
             loses_power=options.get("power_loss", False),
+            wipe_permit=wipe_permit,
             is_silent=options.get("silent", False),
             restart_after_ms=seconds_to_ms("restart_after", options.get("restart_after")),
             until=options.get("wait", "none"),

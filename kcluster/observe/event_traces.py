@@ -109,6 +109,10 @@ class PowerLost(ChaosTrace, frozen=True):
     """A power loss was imitated: the unsynced data of a killed process were removed."""
 
 
+class Wiped(ChaosTrace, frozen=True):
+    """The directory of a killed broker was emptied, as `kill-broker --wipe` does."""
+
+
 class LogAtPowerLoss(SupervisorTrace, frozen=True):
     """The supervisor has read the offsets of a replica's log, before a power loss damaged it."""
 

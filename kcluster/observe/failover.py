@@ -17,6 +17,7 @@ from kcluster.observe.build_status import request_metadata_image
 from kcluster.observe.failover_steps import STAGES, Failover
 from kcluster.observe.timeline.timeline import Timeline
 from kcluster.supervisor_client.control import BusClient, ControlClient
+from kcluster.supervisor_client.deletion import DeletionPermit
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.events import ClusterEvent
@@ -55,15 +56,26 @@ class FailoverRunner:
         next(events)
         return events
 
-    def kill_and_follow(self, command: c.Kill, until: str, timeout_ms: int) -> Failover:
+    def _kill(self, command: c.Kill, wipe_permit: DeletionPermit | None) -> c.Done:
+        if wipe_permit is None:
+            return self._control.run_command(command)
+        return self._control.kill_and_wipe(wipe_permit, command)
+
+    def kill_and_follow(
+        self,
+        command: c.Kill,
+        until: str,
+        timeout_ms: int,
+        wipe_permit: DeletionPermit | None = None,
+    ) -> Failover:
         """Kill the processes that `command` names, and return the failover when it reaches the
         stage `until` or times out. With "none" for `until`, do not wait. Raises UsageError when the
-        supervisor refuses the kill."""
+        supervisor refuses the kill. With `wipe_permit`, the brokers' directories are emptied."""
         if until not in STAGES:
-            return Failover(self._control.run_command(command).moments, None)
+            return Failover(self._kill(command, wipe_permit).moments, None)
         stream = self._event_stream  # The events begin before the image is read.
         image = self._read_state()[0]
-        failover = Failover(self._control.run_command(command).moments, image)
+        failover = Failover(self._kill(command, wipe_permit).moments, image)
         self._timeline.followed = list(failover.victims.values())
         deadline = clock.monotonic() + timeout_ms / 1000
         events: list[ClusterEvent] = []

@@ -38,7 +38,9 @@ def exit_cause(down: ProcessInterval | None) -> str:
     silently = ", silently" if end.is_silent else ""
     match down.command and e.trace_of(down.command):
         case e.Signalled(signal, power_loss):
-            return f"{signal} by kill-broker{' --power-loss' if power_loss else ''}{silently}"
+            option = " --power-loss" if power_loss else ""
+            wiped = ", and its directory was wiped" if down.is_wiped else ""
+            return f"{signal} by kill-broker{option}{silently}{wiped}"
         case e.Asked() as request:
             return f"stopped {_describe_stop_request(request)}"
     return (f"{end.how}, {end.reason}" if end.reason else end.how) + silently or UNKNOWN
@@ -167,10 +169,12 @@ class ProcessCauses:
         registered = self.last_event(id, t.BrokerRegistered, event)
         if registered is None:
             return [f"broker {id} may have lost records", UNKNOWN]
+        down = self._down(id, event)
+        if down is not None and down.is_wiped:
+            return [f"broker {id} registered without its logs", exit_cause(down)]
         if convert_event(registered, t.BrokerRegistered).restart != RestartKind.LOSSY:
             return [f"broker {id} registered with a damaged or missing log"]
         first = f"broker {id} registered after a restart that may have lost records"
-        down = self._down(id, event)
         match down and down.command and e.trace_of(down.command):
             case e.Signalled(power_loss=True):
                 return [first, exit_cause(down)]

@@ -30,7 +30,7 @@ from kcluster.observe.build_status import (
     build_snapshot,
     decode_image,
 )
-from kcluster.observe.event_traces import PowerLost, is_kind
+from kcluster.observe.event_traces import PowerLost, Wiped, is_kind
 from kcluster.observe.silence import PROBE_S, SilenceDetector
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.supervisor_client.control import (
@@ -127,7 +127,7 @@ class ClusterWatch(ZmqClient):
         self._image: ClusterImage | None = None
         self._image_requested_s = 0.0
         self._reports: dict[int, BrokerReport] = {}
-        self._lost_power: set[int] = set()
+        self._with_changed_files: set[int] = set()
         """The processes whose files a power loss has changed since they were last read."""
         self._partitions = PartitionStatusCache()
         self._events: list[ClusterEvent] = []
@@ -155,7 +155,9 @@ class ClusterWatch(ZmqClient):
         events = self._events
         self._events = []
         assert self._description is not None
-        self._lost_power.update(event.broker for event in events if is_kind(event, PowerLost))
+        self._with_changed_files.update(
+            event.broker for event in events if is_kind(event, PowerLost, Wiped)
+        )
         self._read_files_of_down_brokers(self._description)
         snapshot = build_snapshot(
             description=self._description,
@@ -172,13 +174,13 @@ class ClusterWatch(ZmqClient):
         """Make a report from the files of each broker that is down and has no valid report."""
         for process in description.processes:
             id = process.state.id
-            needs_report = id >= 0 and (id not in self._reports or id in self._lost_power)
+            needs_report = id >= 0 and (id not in self._reports or id in self._with_changed_files)
             if needs_report and process.state.state != "running" and self._image is not None:
                 from kcluster.observe.files.stored_replicas import read_replicas  # noqa: PLC0415 - rarely needed
 
                 replicas = read_replicas(Path(process.data_dir), id, self._image)
                 self._reports[id] = BrokerReport(replicas, is_current=False)
-                self._lost_power.discard(id)
+                self._with_changed_files.discard(id)
 
     def _is_supervisor_gone(self, now_s: float) -> bool:
         """Whether the supervisor has ended or is stopped.

@@ -23,7 +23,7 @@ from kcluster.basics import clock, open_files
 from kcluster.basics.forks import notify_if_forked, watch_for_fork
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.errors import NotRunning, TimedOut
+from kcluster.errors import NotRunning, TimedOut, UsageError
 from kcluster.supervisor_client.deletion import DeletionPermit
 from kcluster.supervisor_client.process_commands import describe_pending_kills
 from kcluster.wire.bus import control as c
@@ -36,6 +36,9 @@ RESPONSE_MS = 5_000
 
 LEDGER_MS = 60_000
 """The timeout of `find_losses`. A ledger at its size limit takes several seconds."""
+
+WIPE_MS = 60_000
+"""How long the supervisor may take to empty the directories of brokers."""
 
 SLACK_MS = 2_000
 """How much longer the client waits than the timeout that the supervisor applies to a command."""
@@ -187,6 +190,22 @@ class ControlClient(ZmqClient):
         """Have the supervisor replace the cluster's data by a snapshot. This works as `run_command`
         does, but the caller has to show a permit."""
         response = self._request(command, command.timeout_ms + SLACK_MS)
+        assert isinstance(response, c.Done)
+        return response
+
+    def kill_and_wipe(self, permit: DeletionPermit, kill: c.Kill) -> c.Done:
+        """Have the supervisor kill brokers and empty their directories. This works as `run_command`
+        does, but the caller has to show a permit."""
+        try:
+            response = self._request(c.KillAndWipe(kill), kill.timeout_ms + WIPE_MS)
+        except UsageError as error:
+            if error.what != c.INVALID_COMMAND:
+                raise
+            raise UsageError(
+                "no broker was killed or wiped",
+                f"cluster {self.name} was started by an older kcluster, which cannot wipe a broker",
+                f"kcluster down -c {self.name} && kcluster up -d -c {self.name}",
+            ) from None
         assert isinstance(response, c.Done)
         return response
 

@@ -27,7 +27,9 @@ from kcluster.supervisor_client.cluster_file import is_free_for_new_cluster, rea
 from kcluster.supervisor_client.ephemeral import is_ephemeral_cluster
 from kcluster.supervisor_client.inherited_run import scenario_that_breaks
 
-Deletion = Literal["reset", "purge", "fresh start", "snapshot restore", "snapshot rm", "scenario"]
+Deletion = Literal[
+    "reset", "purge", "fresh start", "snapshot restore", "snapshot rm", "wipe", "scenario"
+]
 """A "scenario" is one from a file of the user, whose steps can be any commands."""
 
 
@@ -169,7 +171,7 @@ def _require_confirmation(directory: Path, deletion: Deletion, command: CommandL
         why = f"the cluster to {deletion} is {cluster}; -c chooses another one"
         raise InvalidInput(what, why, "kcluster ls")
     match deletion:
-        case "fresh start" | "snapshot restore" | "snapshot rm" | "scenario":
+        case "fresh start" | "snapshot restore" | "snapshot rm" | "wipe" | "scenario":
             return  # These commands have no --confirm: their option or argument says what is lost.
         case "reset":
             question = f"delete all topics of cluster {cluster}?"

@@ -15,6 +15,7 @@ import msgspec
 
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import format_duration
+from kcluster.errors import InvalidInput
 from kcluster.wire.bus import control as c
 
 ProcessCommand = c.Kill | c.Pause | c.Resume | c.Start | c.Restart | c.Stop
@@ -57,6 +58,13 @@ def format_process_command(command: ProcessCommand) -> str:
 
 def process_names(ids: Iterable[int]) -> str:
     return ", ".join("the coordinator" if id == COORDINATOR else f"broker {id}" for id in ids)
+
+
+def require_only_brokers_to_wipe(ids: Iterable[int]) -> None:
+    """Raise InvalidInput if the coordinator is among the processes to wipe."""
+    if COORDINATOR in ids:
+        why = "the coordinator has the only complete copy of the metadata"
+        raise InvalidInput("only a broker can be wiped", why, "kcluster kill-broker 2 --wipe")
 
 
 def describe_pending_kills(description: c.Description) -> str:

@@ -39,18 +39,28 @@ def delete_cluster_files(permit: DeletionPermit, *, is_fresh_start: bool = False
 def delete_own_directories(directories: Sequence[Path]) -> None:
     """Delete these directories of a cluster, except those that still have a user's entries then.
     Raises UsageError, before it deletes anything, if a directory is read-only."""
+    _delete_trees([tree for directory in directories for tree in _own_trees(directory)])
+    for directory in directories:
+        with contextlib.suppress(OSError):
+            directory.rmdir()
+
+
+def empty_broker_directory(directory: Path) -> None:
+    """Delete our entries in the directory of a broker that does not run. The directory stays,
+    because it may be a mount point or a link. Raises UsageError, before it deletes anything, if a
+    directory is read-only."""
+    _delete_trees(own_entries(directory, Entry.IN_SERVER))
+
+
+def _delete_trees(trees: Sequence[Path]) -> None:
     from kcluster.world.disk import delete_tree  # noqa: PLC0415, TID251 - rare, and only ours
 
-    trees = [tree for directory in directories for tree in _own_trees(directory)]
     for path in sorted({*(tree.parent for tree in trees), *filter(Path.is_dir, trees)}):
         if not os.access(path, os.R_OK | os.W_OK | os.X_OK) and path.exists():
             why = "you may not change this directory; nothing was deleted"
             raise UsageError(f"cannot delete the files in {path}", why)
     for tree in trees:
         delete_tree(str(tree))  # a thread may still delete what a restore has replaced
-    for directory in directories:
-        with contextlib.suppress(OSError):
-            directory.rmdir()
 
 
 def _own_trees(directory: Path) -> list[Path]:

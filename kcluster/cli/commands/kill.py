@@ -16,7 +16,7 @@ from msgspec.structs import asdict
 
 from kcluster.basics.process_ids import COORDINATOR, process_id_for_json
 from kcluster.basics.wording import format_duration
-from kcluster.cli.framework import output
+from kcluster.cli.framework import output, project_guard
 from kcluster.cli.framework.broker_selectors import (
     SELECTORS,
     All,
@@ -62,6 +62,7 @@ from kcluster.cluster.operations.kill import (
 from kcluster.cluster.operations.loss_watch import LossWatch
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, InvalidInput
+from kcluster.supervisor_client.directories import cluster_directory
 from kcluster.supervisor_client.find import running_cluster
 
 if TYPE_CHECKING:
@@ -102,6 +103,11 @@ def kill_broker(
     power_loss: bool = flag(
         "--power-loss",
         "Also lose what was not synced to disk, as when the power of its machine fails.",
+    ),
+    wipe: bool = flag(
+        "--wipe",
+        "Also empty the broker's directory, as when its disk is replaced. This deletes records for"
+        " good unless another broker has them.",
     ),
     silent: bool = flag(
         "--silent",
@@ -160,7 +166,7 @@ def kill_broker(
     --check finds lost, duplicated or reordered records, whatever else has failed. It is 10 when the
     check is incomplete, for example because a partition has no leader at the end. Any other kill
     only warns of a loss. Without --check, --restart-after implies --wait recovered beside
-    --max-outage, and beside --times with --power-loss.
+    --max-outage, and beside --times with --power-loss or --wipe.
 
     After a silent kill, the broker cannot register again until its session has ended. A restart of
     the coordinator begins that session anew; a restart of the cluster or a restored snapshot ends
@@ -175,6 +181,7 @@ def kill_broker(
     kcluster kill-broker --leader-of orders-0 --silent --wait elected
     kcluster kill-broker --random --times 10 --wait recovered --check
     kcluster kill-broker 2 --power-loss --restart-after 1s
+    kcluster kill-broker 2 --wipe --wait recovered
     kcluster kill-broker --leader-of orders-0 --pause-followers
     """
     is_json = output_format is Format.JSON
@@ -185,12 +192,16 @@ def kill_broker(
         why = "--pause-followers already reports which records were lost"
         hint = f"{LEADER_EXAMPLE} --pause-followers"
         raise InvalidInput("--pause-followers and --check cannot be used together", why, hint)
+    wipe_permit = None
+    if wipe:
+        wipe_permit = project_guard.permit_for_command(context, "wipe", cluster_directory(cluster))
     plan = KillPlan(
         selector=parse_selector(context),
         seed=seed if random_one else None,
         pauses_followers=pause_followers,
         signal=signal_name,
         loses_power=power_loss,
+        wipe_permit=wipe_permit,
         is_silent=silent,
         restart_after_ms=optional_ms(restart_after),
         until=wait,
@@ -207,7 +218,7 @@ def kill_broker(
         or max_outage_ms is not None
         or value_source(context, "times") != "DEFAULT"
     )
-    needs_outcome = has_impact and not check and (power_loss or max_outage_ms is not None)
+    needs_outcome = has_impact and not check and (plan.loses_files or max_outage_ms is not None)
     is_restarted = plan.restart_after_ms is not None and not pause_followers
     if needs_outcome and plan.until == "none" and is_restarted:
         plan.until = "recovered"  # Otherwise the outcome of the last kill would never be known.
@@ -292,7 +303,7 @@ def _print_forecast(recorded: ClusterFile, plan: KillPlan, output_format: Format
 def _watch_impact(connections: ProcessConnections, plan: KillPlan, cluster: str) -> ImpactWatch:
     from kcluster.cluster.operations.impact import ImpactWatch
 
-    if not plan.loses_power:  # Nothing else loses records of a topic with a load's settings.
+    if not plan.loses_files:  # Nothing else loses records of a topic with a load's settings.
         return ImpactWatch(connections)
     from kcluster.tools.chaos.load.topic_choice import left_over_topics
 

@@ -51,7 +51,7 @@ CLUSTER = "cluster"
 IN_BROKERS_TABLE = {"brokers": "count", "like-kafka": "like-kafka", OPTIONS: "config"}
 """The keys that options have in the project's table [brokers], which overrides the user's file."""
 
-ONLY_ON_COMMAND_LINE = ("confirm", "fresh", "permanent", "yes")
+ONLY_ON_COMMAND_LINE = ("confirm", "fresh", "permanent", "wipe", "yes")
 """Options that delete data. Files and variables cannot set them, so that no data is ever deleted
 because of a forgotten setting."""
 

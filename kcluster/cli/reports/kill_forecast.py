@@ -23,7 +23,8 @@ PHRASES: Final[dict[OutageState, str]] = {
 
 
 def print_forecast(ids: Sequence[int], forecast: KillForecast, *, is_wide: bool) -> None:
-    output.print_line(f"would kill {process_names(ids)}; nothing was killed")
+    verb = "kill and wipe" if forecast.wipes else "kill"
+    output.print_line(f"would {verb} {process_names(ids)}; nothing was killed")
     if forecast.possible_losses:
         names = _list(forecast.possible_losses, is_wide=is_wide)
         output.print_marked_line("warning", f"{names} could lose acknowledged records")

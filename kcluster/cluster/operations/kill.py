@@ -25,6 +25,7 @@ from kcluster.observe.diagnosis.texts import explain_problems
 from kcluster.observe.failover import FailoverRunner
 from kcluster.observe.failover_steps import STAGES, Failover, FailoverStep
 from kcluster.supervisor_client.cluster_file import ClusterFile
+from kcluster.supervisor_client.deletion import DeletionPermit
 from kcluster.wire.bus import control as c
 
 STEPS = ("detected", "elected", "first_write", "recovered")
@@ -60,6 +61,8 @@ class KillPlan(msgspec.Struct, kw_only=True):
     signal: str = "KILL"
     loses_power: bool = False
     """Whether data that was not synced to disk is lost, too."""
+    wipe_permit: DeletionPermit | None = None
+    """With a permit, the directories of the killed brokers are emptied."""
     is_silent: bool = False
     """Whether the controller learns of the kills only from missing heartbeats."""
     restart_after_ms: int | None = None
@@ -88,6 +91,11 @@ class KillPlan(msgspec.Struct, kw_only=True):
                 "it kills one leader, and waits until that broker is back",
                 f"{LEADER_EXAMPLE} --pause-followers",
             )
+        if self.wipes and (self.loses_power or self.pauses_followers):
+            other = "--power-loss" if self.loses_power else "--pause-followers"
+            why = f"a wipe deletes all records of the broker, which hides the effect of {other}"
+            what = f"--wipe and {other} cannot be used together"
+            raise InvalidInput(what, why, f"{EXAMPLE} --wipe")
         check_choice("--signal", self.signal, SIGNALS, f"{EXAMPLE} --signal TERM")
         check_choice("--wait", self.until, WAITS, f"{EXAMPLE} --wait elected")
         if is_clean and self.loses_power:
@@ -100,6 +108,15 @@ class KillPlan(msgspec.Struct, kw_only=True):
             raise InvalidInput(what, why, f"{EXAMPLE} --silent")
         if self.restart_after_ms is None and self.until == "recovered":
             self.restart_after_ms = RESTART_MS
+
+    @property
+    def wipes(self) -> bool:
+        return self.wipe_permit is not None
+
+    @property
+    def loses_files(self) -> bool:
+        """Whether the kills destroy data, so that even records with acks=all can be lost."""
+        return self.loses_power or self.wipes
 
     def detection_delay_ms(self, cluster_file: ClusterFile) -> int:
         """Return how long the controller may need to notice a kill: the broker's session timeout
@@ -265,7 +282,7 @@ def _repeat_kills(
             plan.loses_power,
             is_silent=plan.is_silent,
         )
-        failover = runner.kill_and_follow(command, stage, stage_ms)
+        failover = runner.kill_and_follow(command, stage, stage_ms, plan.wipe_permit)
         yield failover
         if not has_reached_stage(failover, plan.until) or number + 1 == plan.times:
             return

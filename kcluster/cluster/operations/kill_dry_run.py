@@ -20,6 +20,7 @@ from kcluster.errors import KclusterError, NotFound
 from kcluster.observe.kill_prediction import predict_kill
 from kcluster.observe.timeline.partitions import STATES, OutageState
 from kcluster.observe.topic_impact import explain_conditions, is_users_topic
+from kcluster.supervisor_client.process_commands import require_only_brokers_to_wipe
 
 
 class PredictedOutage(msgspec.Struct, frozen=True, kw_only=True):
@@ -37,6 +38,8 @@ class KillForecast(msgspec.Struct, frozen=True, kw_only=True):
 
     ids: list[int]
     """The processes that would be killed, with the ids that are shown to users."""
+    wipes: bool
+    """Whether their directories would be emptied."""
     outages: list[PredictedOutage]
     groups: list[str] | None
     """The groups that could not commit; None if the groups cannot be listed."""
@@ -50,6 +53,8 @@ def forecast_kill(
     """Return the processes that the first kill of the plan would hit, and what would follow. Raises
     UsageError if the plan selects no process, or the metadata cannot be read."""
     ids = plan.selector.resolve(connections, ALIVE, random.Random(plan.seed))
+    if plan.wipes:
+        require_only_brokers_to_wipe(ids)
     image = connections.metadata_image()
     snapshot = connections.snapshot()
     if unknown := set(ids) - {COORDINATOR, *(broker.id for broker in snapshot.brokers)}:
@@ -70,9 +75,9 @@ def forecast_kill(
     at_risk = [
         partition
         for partition in snapshot.partitions
-        if plan.loses_power and partition.isr and set(ids).issuperset(partition.isr + partition.elr)
+        if plan.loses_files and partition.isr and set(ids).issuperset(partition.isr + partition.elr)
         if partition.leader_replica.log_end != partition.leader_replica.log_start
-        if int(setting_of(partition.topic, "flush.messages")) != 1
+        if plan.wipes or int(setting_of(partition.topic, "flush.messages")) != 1
     ]
     lossy = {partition.tp for partition in at_risk + prediction.unclean}
     if plan.pauses_followers:  # The leader acknowledges writes with acks=1 that no follower gets.
@@ -81,6 +86,7 @@ def forecast_kill(
     stopped = {partition.tp for partition, _ in prediction.outages}
     forecast = KillForecast(
         ids=[process_id_for_json(id, first_id) for id in ids],
+        wipes=plan.wipes,
         outages=outages,
         groups=_groups_that_depend_on(stopped, connections, image),
         possible_losses=[

@@ -32,6 +32,8 @@ class ProcessInterval(Interval):
     """The exit of a process that is down."""
     command: ClusterEvent | None = None
     """The signal or the stop request that has caused the exit."""
+    is_wiped: bool = False
+    """Whether the directory of the broker was emptied after the exit."""
 
 
 class ProcessTimeline:
@@ -63,6 +65,8 @@ class ProcessTimeline:
                     interval = self.begin(id, "down", event)
                 interval.died = event
                 interval.command = self.ending_command(id, event)
+            case e.Wiped() if interval is not None:
+                interval.is_wiped = True
             case e.Started():
                 self._unconfirmed.discard(id)
                 if interval is not None and interval.died is None:
@@ -78,6 +82,7 @@ class ProcessTimeline:
                     starting = self.begin(id, "down", event)  # It was paused during its start.
                     starting.died = down.died
                     starting.command = down.command
+                    starting.is_wiped = down.is_wiped
                 elif id in self._unconfirmed:
                     self.begin(id, "unconfirmed", event)
             case t.BrokerUnconfirmed():

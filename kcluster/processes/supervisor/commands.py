@@ -28,7 +28,11 @@ from kcluster.processes.supervisor.installation import InstallationWatch
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.snapshots import SnapshotCommands
 from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
-from kcluster.supervisor_client.process_commands import format_process_command, process_names
+from kcluster.supervisor_client.process_commands import (
+    format_process_command,
+    process_names,
+    require_only_brokers_to_wipe,
+)
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.faults import DiskFault, LinkFault
@@ -84,6 +88,9 @@ class CommandHandler:
         supervisor = self._supervisor
         if supervisor.phase == "stopping" and not isinstance(command, c.Describe | c.Down):
             raise NotRunning("the cluster is being stopped", "", self._command_hint("up"))
+        wipes = isinstance(command, c.KillAndWipe)
+        if isinstance(command, c.KillAndWipe):
+            command = command.kill
         if ids := getattr(command, "ids", None):
             ids = [bus_address_of_id(id, supervisor.processes) for id in ids]
             self._check_ids_exist([*ids, *getattr(command, "paused", ())])
@@ -97,7 +104,7 @@ class CommandHandler:
             case FindLosses():
                 return await supervisor.losses.read_all()
             case c.Kill():
-                return await self._kill_processes(command)
+                return await self._kill_processes(command, wipes=wipes)
             case c.Start():
                 return await self._start_processes(command)
             case c.Stop():
@@ -204,9 +211,11 @@ class CommandHandler:
 
     # --- commands -------------------------------------------------------------------------
 
-    async def _kill_processes(self, command: c.Kill) -> c.Done:
+    async def _kill_processes(self, command: c.Kill, *, wipes: bool) -> c.Done:
         supervisor = self._supervisor
         processes = supervisor.processes
+        if wipes:
+            require_only_brokers_to_wipe(command.ids)
         self._require_running(command.ids)
         if command.loses_power:
             self._require_disk_faults_enabled()
@@ -216,7 +225,7 @@ class CommandHandler:
             raise InvalidInput("only a broker can be killed silently", why, hint)
         paused = [processes[id] for id in command.paused if processes[id].state == "running"]
         if not paused:
-            return await self._signal_processes(command)
+            return await self._signal_processes(command, wipes=wipes)
         # The kernel accepts messages for a paused process. Without the fault, the process would
         # read these messages when it goes on, up to the notice that their sender has died.
         link = LinkFault(command.ids, [peer.id for peer in paused], is_one_way=True, drop=True)
@@ -227,13 +236,13 @@ class CommandHandler:
                 if process.state == "running":
                     supervisor.pause(process, None, is_for_kill=True)
             await asyncio.sleep(command.paused_ms / 1000)
-            return await self._signal_processes(command)
+            return await self._signal_processes(command, wipes=wipes)
         finally:
             supervisor.faults.end([fault.number], e.FaultEnded, "ended with the kill")
             for process in paused:
                 self._resume_if_paused(process)
 
-    async def _signal_processes(self, command: c.Kill) -> c.Done:
+    async def _signal_processes(self, command: c.Kill, *, wipes: bool) -> c.Done:
         supervisor = self._supervisor
         processes = supervisor.processes
         is_deadly = command.signal in DEADLY
@@ -245,6 +254,8 @@ class CommandHandler:
             process.ends_silently |= command.is_silent and id != COORDINATOR
             if command.loses_power:
                 supervisor.schedule_power_loss(process)
+            if wipes and is_deadly:
+                supervisor.schedule_wipe(process)
             events.append(_process_event("signalled", process))
             supervisor.signal(process, command.signal)
             name = signal.Signals(command.signal).name
@@ -255,13 +266,21 @@ class CommandHandler:
         if not is_deadly:
             return c.Done(command.ids, events)
         deadline = monotonic_ms() + command.timeout_ms
-        for id in command.ids:
+        exits: dict[int, c.ProcessEvent] = {}
+        errors: list[str] = []
+
+        async def finish_kill(id: int) -> None:
             if await supervisor.wait_for_exit([id], deadline):
-                events.append(_exit_event(processes[id]))
-                await supervisor.await_power_loss(id)
+                exits[id] = _exit_event(processes[id])
+                errors.extend(await supervisor.await_file_changes([id]))
                 if command.restart_after_ms is not None:
                     supervisor.restart_later(id, command.restart_after_ms)
-        return c.Done(command.ids, events)
+
+        await asyncio.gather(*map(finish_kill, command.ids))
+        if wipes and errors:
+            what = "a killed broker was not wiped completely"
+            raise UsageError(what, "; ".join(errors), self._command_hint("status"))
+        return c.Done(command.ids, events + [exits[id] for id in command.ids if id in exits])
 
     async def _start_processes(self, command: c.Start) -> c.Done:
         supervisor = self._supervisor

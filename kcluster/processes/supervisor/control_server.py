@@ -121,7 +121,7 @@ class ControlServer:
         A frame without a request number is not from a client of kcluster, and is ignored."""
         with contextlib.suppress(*_DECODE_ERRORS):
             number, _ = msgspec.msgpack.decode(frame, type=tuple[int, msgspec.Raw])
-            refusal = c.Refused("the supervisor received an invalid command", str(error)[:200])
+            refusal = c.Refused(c.INVALID_COMMAND, str(error)[:200])
             self._send_response(identity, number, refusal)
 
     def _subscribe_to_events(self, identity: bytes, number: int, command: c.Follow) -> None:

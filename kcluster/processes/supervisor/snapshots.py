@@ -87,6 +87,8 @@ class SnapshotCommands:
             raise UsageError(f"{path} is in the way of snapshot {name}", why)
         await self._await_started(deadline)
         await self._roll_large_segments()
+        down = [id for id, process in supervisor.processes.items() if not process.has_pid]
+        await supervisor.await_file_changes(down)
         await self._await_started(deadline)  # another process may have been started meanwhile
         processes = supervisor.processes
         names = {id: process_name(id) for id in processes}
@@ -228,6 +230,7 @@ class SnapshotCommands:
                 supervisor.processes[id].commanded_end = "killed"
                 supervisor.signal(supervisor.processes[id], signal.SIGKILL)
             await supervisor.wait_for_exit(running)
+        await supervisor.await_file_changes(supervisor.processes)
         self._require_not_stopping()
         await supervisor.compactors.wait_for_exit(supervisor.processes)
 

@@ -26,7 +26,7 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Callable, Collection, Coroutine, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Sequence
 from functools import partial
 from random import Random
 
@@ -38,6 +38,7 @@ from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR, process_name
 from kcluster.basics.wording import format_duration, pluralize
 from kcluster.core import traces
 from kcluster.core.turn import Event, MessageReceived, OutgoingMessage
+from kcluster.errors import UsageError
 from kcluster.observe import event_traces as e
 from kcluster.processes.datadir.journal import Journal
 from kcluster.processes.datadir.workdir import Workdir
@@ -53,6 +54,7 @@ from kcluster.processes.supervisor.registry_process import RegistryProcess
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.spawner import Spawner
 from kcluster.processes.supervisor.waiting import ProcessWaiters
+from kcluster.supervisor_client.removal import empty_broker_directory
 from kcluster.wire.bus.clock_moves import ClockMoved
 from kcluster.wire.bus.control import SupervisorPhase
 from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
@@ -118,7 +120,8 @@ class Supervisor:
             at_once=max(1, platform.usable_cpu_count() // 2),
         )
         self._restarts: dict[int, asyncio.TimerHandle] = {}
-        self._power_losses: dict[int, asyncio.Task[None]] = {}
+        self._file_changes: dict[int, asyncio.Task[str]] = {}
+        """The last power loss or wipe of each process."""
         self._resumes: dict[int, asyncio.TimerHandle] = {}
         self.waiters = ProcessWaiters(loop)
         self.metadata = MetadataRequests(lambda request: self.send([COORDINATOR], request), loop)
@@ -200,6 +203,7 @@ class Supervisor:
         self._kill_all()
         await self.wait_for_exit(self.processes)
         await self.compactors.wait_for_exit(self.processes)
+        await self.await_file_changes(self.processes)
         await self.losses.catch_up()  # The journal keeps the losses for `kcluster why`.
         return late_ids
 
@@ -226,7 +230,7 @@ class Supervisor:
         process.ends_silently = bool(self.workdir.cluster.like_kafka) and process.id != COORDINATOR
         # The broker recovers its logs, so no compactor may still work in its directory.
         await self.compactors.wait_for_exit([process.id])
-        await self.await_power_loss(process.id)
+        await self.await_file_changes([process.id])
         if process.id != COORDINATOR:
             self.losses.before_launch(process.id)
         arguments = self.server_arguments(process)
@@ -421,13 +425,43 @@ class Supervisor:
         The process does not start again before its files are damaged. The caller kills the
         process."""
         self.losses.on_power_loss(process)
-        self._power_losses[process.id] = self._loop.create_task(self._drop_unsynced_data(process))
+        self._change_files_after_exit(process, self._drop_unsynced_data)
 
-    async def _drop_unsynced_data(self, process: ServerProcess) -> None:
+    def schedule_wipe(self, process: ServerProcess) -> None:
+        """Empty the directory of a broker as soon as it has exited.
+
+        The broker does not start again before that. The caller kills it."""
+        self._change_files_after_exit(process, self._wipe)
+
+    def _change_files_after_exit(
+        self, process: ServerProcess, change: Callable[[ServerProcess], Awaitable[str]]
+    ) -> None:
+        """Call `change` when nothing else uses the directory of the process. It returns the error
+        for the command, or ""."""
+        earlier = self._file_changes.get(process.id)
+
+        async def wait_and_change() -> str:
+            await self.waiters.wait_for_all([process], lambda p: not p.has_pid)
+            await self.compactors.wait_for_exit([process.id])
+            if earlier is not None:
+                await earlier
+            return await change(process)
+
+        self._file_changes[process.id] = self._loop.create_task(wait_and_change())
+
+    async def _wipe(self, process: ServerProcess) -> str:
+        try:
+            await asyncio.to_thread(empty_broker_directory, self.workdir.data_dir(process.id))
+        except UsageError as error:
+            return f"{error.what}: {error.why}"
+        except OSError as error:
+            return str(error)
+        self.record_event(e.Wiped(), "its directory was wiped", process)
+        return ""
+
+    async def _drop_unsynced_data(self, process: ServerProcess) -> str:
         from kcluster.processes.supervisor import power_failure  # noqa: PLC0415 - rarely needed
 
-        await self.waiters.wait_for_all([process], lambda p: not p.has_pid)
-        await self.compactors.wait_for_exit([process.id])
         try:
             data_dir = self.workdir.data_dir(process.id)
             if process.id != COORDINATOR:
@@ -439,12 +473,13 @@ class Supervisor:
         except OSError as error:
             text = f"lost power, but its data could not be changed: {error}"
         self.record_event(e.PowerLost(), text, process)
+        return ""
 
-    async def await_power_loss(self, id: int) -> None:
-        """Wait until a simulated power failure (`schedule_power_loss`) has finished changing the
-        files of the process."""
-        if task := self._power_losses.get(id):
-            await task
+    async def await_file_changes(self, ids: Iterable[int]) -> list[str]:
+        """Wait until the last power loss or wipe of each of these processes is complete. Return the
+        errors of those that have failed."""
+        tasks = [self._file_changes[id] for id in ids if id in self._file_changes]
+        return [error for task in tasks if (error := await asyncio.shield(task))]
 
     def request_stop(self, process: ServerProcess, *, controlled: bool) -> None:
         """Ask the process to exit: by message, or by signal when its inbox is not bound yet."""

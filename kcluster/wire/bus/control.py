@@ -122,6 +122,10 @@ class Refused(msgspec.Struct, frozen=True, tag=True):
         return UsageError.kind_of(self.exit_code)(self.what, self.why, self.hint)
 
 
+INVALID_COMMAND = "the supervisor received an invalid command"
+"""`Refused.what` for a command that the supervisor does not know. All releases use these words."""
+
+
 class Running(msgspec.Struct, frozen=True, tag=True):
     """The cluster runs already. `differences` lists where it differs from the request."""
 
@@ -169,6 +173,16 @@ class Kill(msgspec.Struct, frozen=True, tag=True):
     is_silent: bool = False
     """Whether the supervisor does not tell the other processes that the brokers have exited. Only
     with SIGKILL."""
+
+
+class KillAndWipe(msgspec.Struct, frozen=True, tag=True):
+    """Kill brokers, and empty their directories when they have exited. The response is that of
+    `kill`, and comes when the directories are empty.
+
+    It is no field of `Kill`, because an older supervisor ignores a field that it does not know, but
+    refuses a command."""
+
+    kill: Kill
 
 
 class Start(msgspec.Struct, frozen=True, tag=True):
@@ -315,7 +329,7 @@ OrdinaryCommand = (
 )
 """The commands that a client may send without a `DeletionPermit`."""
 
-Command = OrdinaryCommand | RestoreSnapshot
+Command = OrdinaryCommand | RestoreSnapshot | KillAndWipe
 
 
 class ProcessInfo(msgspec.Struct, frozen=True):

@@ -337,6 +337,7 @@ def test_kill_broker(shell: Shell) -> None:
     shell.run("kcluster status --wait-healthy")
     shell.example("kcluster kill-broker 2 --power-loss --restart-after 1s", "broker 2")
     shell.run("kcluster repair")
+    shell.example("kcluster kill-broker 2 --wipe --wait recovered", "recovered")
     shell.example("kcluster kill-broker --leader-of orders-0 --pause-followers", "killed")
     shell.run("kcluster repair")
     shell.example("kcluster why orders-0 --since 10m", "SIGKILL by kill-broker")

@@ -7,6 +7,7 @@ import os
 import posix
 import signal
 import socket
+import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -16,11 +17,13 @@ import pytest
 
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.errors import UsageError
+from kcluster.processes.datadir.journal import read_events
 from kcluster.processes.launch import SupervisorProcess
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.supervisor import Supervisor
 from kcluster.processes.supervisor.waiting import ProcessWaiters
 from kcluster.supervisor_client.cluster_file import lock_holder_pid, read_cluster
+from kcluster.supervisor_client.deletion import Caller, permit_deletion
 from kcluster.wire.bus import control as c
 from kcluster.world.synced_sizes import SyncedSizes
 from tests.support.processes.toy_clusters import ToyCluster, is_alive, misbehave
@@ -179,6 +182,21 @@ def test_a_power_failure_takes_unsynced_data_before_the_next_start(toys: Toys, h
         assert content.startswith(b"synced")
         assert content != b"synced" + bytes(100_000)
         control.run_command(c.Start([1]))
+
+
+def test_a_broker_does_not_start_again_before_its_wipe_is_complete(toys: Toys, home: Path) -> None:
+    cluster = toys(brokers=1, restart="always").wait_up()
+    for number in range(3_000):  # Deleting these takes longer than the delay of the restart.
+        (home / "toys" / "broker-1" / f"t-{number}").mkdir()
+    permit = permit_deletion(home / "toys", "wipe", Caller.USER_CODE)
+    with cluster.control() as control, cluster.control() as other:
+        wipe = threading.Thread(target=control.kill_and_wipe, args=(permit, c.Kill([1])))
+        wipe.start()
+        wait_until(lambda: other.describe().events.get("Died"), "the broker has exited")
+        other.run_command(c.Start([1]))
+        wipe.join()
+    kinds = [event.event for event in read_events(home / "toys" / "logs") if event.broker == 1]
+    assert kinds[-4:] == ["Died", "Wiped", "Started", "Ready"]
 
 
 def test_a_pause_with_a_duration_ends_by_itself(toys: Toys) -> None:

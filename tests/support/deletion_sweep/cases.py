@@ -12,6 +12,8 @@ from tests.support.cli.parsing import ROOT, examples_of
 
 EVERYTHING = ".*"
 
+WIPE = "kcluster kill-broker --all --wipe"
+
 TOLD_TO_DELETE = {
     "kcluster reset -c dev --confirm dev": "record .*|offset .*|schema .*",
     "kcluster purge -c dev --confirm dev": EVERYTHING,
@@ -28,6 +30,7 @@ TOLD_TO_DELETE_WITHOUT_VARIABLE = {
 
 TOLD_TO_DELETE_IN_OWN_PROJECT = {
     "kcluster snapshot restore before-the-test": "record .*|offset .*|schema .*",
+    WIPE: "record .*|offset .*|schema .*",
     "kcluster snapshot rm before-the-test": "snapshot before-the-test",
     "kcluster down; kcluster up --fresh --detach": "record .*|offset .*|schema .*",
 }
@@ -91,7 +94,7 @@ def cases_of_tests() -> list[str]:
 def cases_of_commands(*, only_deleting: bool) -> list[str]:
     """Return the examples of each command, and each command that deletes something without its
     arguments. A start is also tried while the cluster is down."""
-    lines = ["kcluster up --fresh --detach", "kcluster learn --text"]
+    lines = ["kcluster up --fresh --detach", "kcluster learn --text", WIPE]
     for name, command in commands_in(ROOT):
         deletes = traits_of(command).deletes or traits_of(command).deletes_records
         if deletes or not any(examples_of(command)):

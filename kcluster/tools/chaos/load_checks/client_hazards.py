@@ -24,7 +24,7 @@ from kcluster.client_core.results import SHARE
 from kcluster.core.traces import PartitionsAdded, TopicDeleted
 from kcluster.errors import KclusterError
 from kcluster.observe.clients import client_text
-from kcluster.observe.event_traces import PowerLost, is_kind
+from kcluster.observe.event_traces import PowerLost, Wiped, is_kind
 from kcluster.observe.leaderships import is_unsafe_election
 from kcluster.wire.records.batches import read_records
 
@@ -133,7 +133,7 @@ def _iter_hazards(cluster: Cluster, watch: ProducerConnectionWatcher | None) -> 
     admin = cluster._own_admin
     events = [event for event in cluster.events() if event.monotonic_ns // 1_000_000 >= since_ms]
     # A log that has lost committed records may end before an offset that was right.
-    if not any(is_kind(event, PowerLost) for event in events):
+    if not any(is_kind(event, PowerLost, Wiped) for event in events):
         cut = {event.topic for event in events if is_unsafe_election(event)}
         for hazard in _commits_beyond_the_end(admin):
             if hazard.topic not in cut and not (watch and hazard in watch.commits):
