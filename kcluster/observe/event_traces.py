@@ -79,6 +79,8 @@ class Signalled(ChaosTrace, frozen=True):
 
     signal: str
     power_loss: bool = False
+    command_id: str = ""
+    """The same in all events of one command. Empty if an earlier release has recorded it."""
 
     @property
     def is_deadly(self) -> bool:
@@ -90,6 +92,8 @@ class Asked(ChaosTrace, frozen=True):
 
     is_repair: bool = False
     """Whether the end of a fault restarts the broker, because its logs have failed."""
+    command_id: str = ""
+    """As in `Signalled`."""
 
 
 class Paused(ChaosTrace, frozen=True):
@@ -99,6 +103,8 @@ class Paused(ChaosTrace, frozen=True):
     """After how long the process is resumed; 0 if the pause has no time limit."""
     is_for_kill: bool = False
     """Whether `kill-broker --pause-followers` has paused it."""
+    command_id: str = ""
+    """As in `Signalled`."""
 
 
 class Resumed(ChaosTrace, frozen=True):
@@ -170,6 +176,8 @@ class FaultSet(FaultTrace, frozen=True):
     """Whether a link fault affects only the messages from `processes` to `peers`."""
     fails_writes: bool = False
     """Whether the fault makes the writes of a disk fail."""
+    command_id: str = ""
+    """As in `Signalled`. Empty if the fault is all that its command does."""
 
     @property
     def text(self) -> str:

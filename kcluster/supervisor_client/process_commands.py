@@ -7,6 +7,7 @@ The TUI shows this command line beside each action, and the supervisor in its hi
 
 from __future__ import annotations
 
+import os
 import signal
 from collections.abc import Iterable
 from typing import Final
@@ -54,6 +55,11 @@ def format_process_command(command: ProcessCommand) -> str:
     if isinstance(command, c.Pause) and command.for_ms is not None:
         words += ["--for", format_duration(command.for_ms)]
     return " ".join(words)
+
+
+def new_command_id() -> str:
+    """Return an id for the events of one command. It is random, because clients choose ids too."""
+    return os.urandom(8).hex()
 
 
 def process_names(ids: Iterable[int]) -> str:

@@ -26,6 +26,7 @@ from kcluster.observe.failover import FailoverRunner
 from kcluster.observe.failover_steps import STAGES, Failover, FailoverStep
 from kcluster.supervisor_client.cluster_file import ClusterFile
 from kcluster.supervisor_client.deletion import DeletionPermit
+from kcluster.supervisor_client.process_commands import new_command_id
 from kcluster.wire.bus import control as c
 
 STEPS = ("detected", "elected", "first_write", "recovered")
@@ -270,6 +271,7 @@ def _repeat_kills(
     if stage == "none" and unnoticed_ms and plan.awaits_silent_failover:
         stage = "elected"
         stage_ms = min(timeout_ms, unnoticed_ms + ELECTION_MS)
+    command_id = new_command_id()
     for number in range(plan.times):
         if should_stop():
             return
@@ -281,6 +283,7 @@ def _repeat_kills(
             timeout_ms,
             plan.loses_power,
             is_silent=plan.is_silent,
+            command_id=command_id,
         )
         failover = runner.kill_and_follow(command, stage, stage_ms, plan.wipe_permit)
         yield failover

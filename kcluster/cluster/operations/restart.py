@@ -23,7 +23,7 @@ from kcluster.cluster.user_warnings import warn_caller
 from kcluster.errors import Unhealthy
 from kcluster.observe.diagnosis.texts import explain_problems, format_way_back_of
 from kcluster.supervisor_client.directories import cluster_directory
-from kcluster.supervisor_client.process_commands import process_names
+from kcluster.supervisor_client.process_commands import new_command_id, process_names
 from kcluster.wire.bus import control as c
 
 POLL_S: Final = 0.02
@@ -59,9 +59,10 @@ def rolling_restart(
     when a step takes longer than `timeout_ms`."""
     control = connections.control
     name = connections.control.name
+    command_id = new_command_id()
 
     def stop(id: int) -> None:
-        if warning := control.run_command(c.Stop([id], timeout_ms)).warning:
+        if warning := control.run_command(c.Stop([id], timeout_ms, command_id)).warning:
             warn(warning)
 
     with (cluster_directory(name) / "logs" / "restart.lock").open("a") as lock:

@@ -66,11 +66,18 @@ class FaultIndex:
 
 def count_injected_faults(events: Iterable[ClusterEvent], first_ms: int, last_ms: int) -> int:
     """Count the faults that commands have injected from `first_ms` to `last_ms` (wall clock,
-    inclusive). Each process that was killed, stopped or paused counts, as does each `kcluster
-    fault` and each move of the clock. An exit does not: it follows from one of these."""
-    return sum(
-        e.is_kind(event, e.Signalled, e.Paused, e.FaultSet, ClockAdvanced)
-        or (e.is_kind(event, e.Asked) and not e.convert_event(event, e.Asked).is_repair)
-        for event in events
-        if first_ms <= event.at_ms <= last_ms
-    )
+    inclusive). A command that kills, stops or pauses processes, sets a fault or moves the clock
+    counts once, however many events it causes. An event without the id of its command, as earlier
+    releases have recorded it, counts by itself."""
+    commands = {
+        str(event.fields.get("command_id", "")) or position
+        for position, event in enumerate(events)
+        if first_ms <= event.at_ms <= last_ms and _injects_fault(event)
+    }
+    return len(commands)
+
+
+def _injects_fault(event: ClusterEvent) -> bool:
+    if e.is_kind(event, e.Asked):
+        return not e.convert_event(event, e.Asked).is_repair
+    return e.is_kind(event, e.Signalled, e.Paused, e.FaultSet, ClockAdvanced)

@@ -30,6 +30,7 @@ from kcluster.processes.supervisor.snapshots import SnapshotCommands
 from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
 from kcluster.supervisor_client.process_commands import (
     format_process_command,
+    new_command_id,
     process_names,
     require_only_brokers_to_wipe,
 )
@@ -223,18 +224,20 @@ class CommandHandler:
             why = "no process reacts to the exit of the coordinator"
             hint = self._command_hint("kill-broker --coordinator")
             raise InvalidInput("only a broker can be killed silently", why, hint)
+        command_id = command.command_id or new_command_id()
+        command = msgspec.structs.replace(command, command_id=command_id)
         paused = [processes[id] for id in command.paused if processes[id].state == "running"]
         if not paused:
             return await self._signal_processes(command, wipes=wipes)
         # The kernel accepts messages for a paused process. Without the fault, the process would
         # read these messages when it goes on, up to the notice that their sender has died.
         link = LinkFault(command.ids, [peer.id for peer in paused], is_one_way=True, drop=True)
-        fault = supervisor.faults.activate(link, None)
+        fault = supervisor.faults.activate(link, None, command_id)
         try:
             await supervisor.faults.await_confirmation()
             for process in paused:
                 if process.state == "running":
-                    supervisor.pause(process, None, is_for_kill=True)
+                    supervisor.pause(process, None, command_id, is_for_kill=True)
             await asyncio.sleep(command.paused_ms / 1000)
             return await self._signal_processes(command, wipes=wipes)
         finally:
@@ -259,7 +262,9 @@ class CommandHandler:
             events.append(_process_event("signalled", process))
             supervisor.signal(process, command.signal)
             name = signal.Signals(command.signal).name
-            signalled = e.Signalled(signal=name, power_loss=command.loses_power)
+            signalled = e.Signalled(
+                signal=name, power_loss=command.loses_power, command_id=command.command_id
+            )
             supervisor.record_event(signalled, f"{name} sent", process, events[-1].monotonic_ns)
             if is_deadly and command.signal != signal.SIGKILL:
                 self._resume_if_paused(process)  # A paused process handles no other signal.
@@ -351,12 +356,13 @@ class CommandHandler:
         for process in processes:
             supervisor.cancel_restart(process.id)
             supervisor.mark_stopped(process)
+        asked = e.Asked(is_repair=is_repair, command_id=command.command_id or new_command_id())
         for process in alive:
             process.commanded_end = "stopped"
             self._resume_if_paused(process)
             events.append(_process_event("asked", process))
             # The event comes first: `kcluster why` looks for the cause before its effects.
-            supervisor.record_event(e.Asked(is_repair=is_repair), "stop requested", process)
+            supervisor.record_event(asked, "stop requested", process)
             supervisor.request_stop(process, controlled=True)
         killed = []
         if await self._await_exits(alive, monotonic_ms() + command.timeout_ms):
@@ -391,8 +397,9 @@ class CommandHandler:
 
     def _pause_processes(self, command: c.Pause) -> c.Done:
         processes = self._require_running(command.ids)
+        command_id = new_command_id()
         for process in processes:
-            self._supervisor.pause(process, command.for_ms)
+            self._supervisor.pause(process, command.for_ms, command_id)
         return c.Done(command.ids, [_process_event("paused", process) for process in processes])
 
     def _resume_processes(self, command: c.Resume) -> c.Done:

@@ -102,7 +102,7 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
             if isinstance(fault := tracked.fault, ClientFault)
         )
 
-    def activate(self, fault: Fault, for_ms: int | None) -> ActiveFault:
+    def activate(self, fault: Fault, for_ms: int | None, command_id: str = "") -> ActiveFault:
         """Activate a fault and send it to the affected processes; `await_confirmation` waits until
         it has an effect. Raises UsageError when too many faults are active."""
         if len(self._active) >= ACTIVE_MAX:
@@ -131,6 +131,7 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
             peers=fault.right if isinstance(fault, LinkFault) else [],
             is_one_way=isinstance(fault, LinkFault) and fault.is_one_way,
             fails_writes=isinstance(fault, DiskFault) and fault.fails_writes,
+            command_id=command_id,
         )
         self.record_event(trace, active_fault.text + until)
         timer = None

@@ -503,13 +503,19 @@ class Supervisor:
         self.announce_processes()
 
     def pause(
-        self, process: ServerProcess, for_ms: int | None, *, is_for_kill: bool = False
+        self,
+        process: ServerProcess,
+        for_ms: int | None,
+        command_id: str,
+        *,
+        is_for_kill: bool = False,
     ) -> None:
         self._cancel_resume(process.id)
         self.signal(process, signal.SIGSTOP)
         process.set_state("paused", wall_ms())
         text = "SIGSTOP sent" if for_ms is None else f"SIGSTOP sent for {for_ms} ms"
-        self.record_event(e.Paused(for_ms=for_ms or 0, is_for_kill=is_for_kill), text, process)
+        paused = e.Paused(for_ms=for_ms or 0, is_for_kill=is_for_kill, command_id=command_id)
+        self.record_event(paused, text, process)
         self.announce_processes()
         if for_ms is not None:
             self._resumes[process.id] = self._loop.call_later(for_ms / 1000, self.resume, process)

@@ -173,6 +173,9 @@ class Kill(msgspec.Struct, frozen=True, tag=True):
     is_silent: bool = False
     """Whether the supervisor does not tell the other processes that the brokers have exited. Only
     with SIGKILL."""
+    command_id: str = ""
+    """A command of the user that sends several requests gives all of them the same id, so that
+    their events count as one fault. Otherwise the supervisor chooses the id."""
 
 
 class KillAndWipe(msgspec.Struct, frozen=True, tag=True):
@@ -202,6 +205,8 @@ class Stop(msgspec.Struct, frozen=True, tag=True):
 
     ids: list[int]
     timeout_ms: int = 30_000
+    command_id: str = ""
+    """As in `Kill`."""
 
 
 class Restart(msgspec.Struct, frozen=True, tag=True):
