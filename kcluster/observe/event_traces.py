@@ -55,8 +55,16 @@ class Removed(SupervisorTrace, frozen=True):
     """A broker was removed from the cluster."""
 
 
+class ClusterStarting(SupervisorTrace, frozen=True):
+    """The supervisor begins to start the cluster, also after it has restored a snapshot."""
+
+
+class ClusterStopping(SupervisorTrace, frozen=True):
+    """The supervisor begins to stop the cluster, as `kcluster down` requests."""
+
+
 class Restored(SupervisorTrace, frozen=True):
-    """A snapshot was restored."""
+    """The supervisor kills all processes, and then restores a snapshot."""
 
 
 class RegistryStarted(SupervisorTrace, frozen=True):

@@ -52,7 +52,7 @@ class LeadershipTracker:
         self._leader = self._epoch = -1
 
     def reset_epochs(self) -> None:
-        """Forget the earlier epochs, because they restart at 0 when the topic is created again."""
+        """Forget the earlier epochs, because the topic was created again or restored."""
         self._elections.clear()
         self._leader = self._epoch = -1
 

@@ -23,6 +23,7 @@ from kcluster.core.traces import ControllerCause
 from kcluster.observe.event_traces import (
     LossUndone,
     RecordsLost,
+    Restored,
     convert_event,
     is_kind,
     trace_of,
@@ -61,7 +62,7 @@ SOURCES = {
 
 ChangeKind: TypeAlias = Literal[
     "created", "deleted", "leader", "isr", "leads", "committed", "truncated", "reset", "lost",
-    "returned", "offline", "reassign", "gap", "ended",
+    "returned", "offline", "reassign", "restored", "gap", "ended",
 ]  # fmt: skip
 
 
@@ -117,12 +118,17 @@ def explain_partitions(
         topics.setdefault(tp.topic, []).append(builder)
 
     def builders_for_event(event: ClusterEvent) -> list[_HistoryBuilder]:
+        if not event.topic:
+            return list(builders.values())
         if event.partition < 0:
             return topics[event.topic]
         tp = TopicPartition(event.topic, event.partition)
         return [builders[tp]] if tp in builders else []
 
-    ordered = sorted((event for event in journal if event.topic in topics), key=time_order)
+    ordered = sorted(
+        (event for event in journal if event.topic in topics or is_kind(event, Restored)),
+        key=time_order,
+    )
     for event in ordered:
         if is_kind(event, t.Elected):
             for builder in builders_for_event(event):
@@ -233,7 +239,7 @@ class _HistoryBuilder:
             self._elections[loop_iteration_key(event)] = trace
 
     def apply(self, event: ClusterEvent) -> None:
-        """Apply the next event about the partition, or about its whole topic."""
+        """Apply the next event about the partition, its whole topic, or a restore."""
         self._is_known |= event.partition >= 0
         match trace := trace_of(event):
             case t.TopicCreated(_, partitions, factor) if partitions > self._tp.partition:
@@ -246,6 +252,9 @@ class _HistoryBuilder:
             case t.TopicDeleted() if self._is_known:
                 self._add_change(event, "deleted", "deleted")
                 self._reset_state()
+            case Restored() if self._is_known:
+                self._reset_state()  # The snapshot has its own leader, epoch and ISR.
+                self._add_change(event, "restored", f"the supervisor {event.text}")
             case t.Elected():
                 self._on_elected(event, trace)
             case t.IsrShrunk(_, _, before, isr, cause):

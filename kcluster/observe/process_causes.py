@@ -43,6 +43,10 @@ def exit_cause(down: ProcessInterval | None) -> str:
             return f"{signal} by kill-broker{option}{silently}{wiped}"
         case e.Asked() as request:
             return f"stopped {_describe_stop_request(request)}"
+        case e.ClusterStopping():
+            return "the cluster was stopped"
+        case e.Restored():
+            return "killed to restore a snapshot"
     return (f"{end.how}, {end.reason}" if end.reason else end.how) + silently or UNKNOWN
 
 
@@ -140,9 +144,14 @@ class ProcessCauses:
         if command is None:
             return [first, UNKNOWN]
         earlier = f"{format_elapsed(command, event)} earlier"
-        if isinstance(trace := e.trace_of(command), e.Asked):
-            return [first, f"requested {_describe_stop_request(trace)}, {earlier}"]
-        return [first, f"{convert_event(command, e.Signalled).signal} by kill-broker, {earlier}"]
+        match e.trace_of(command):
+            case e.Asked() as request:
+                return [first, f"requested {_describe_stop_request(request)}, {earlier}"]
+            case e.Signalled(signal):
+                return [first, f"{signal} by kill-broker, {earlier}"]
+            case e.ClusterStopping():
+                return [first, f"the cluster was stopped, {earlier}"]
+        return [first, UNKNOWN]
 
     def silence_causes(self, id: int, other: int, until: ClusterEvent, within_ms: int) -> list[str]:
         """Why the `other` process heard nothing from this one in the `within_ms` before `until`.

@@ -367,6 +367,7 @@ def test_a_cluster_that_is_stopped_has_no_outages_any_more() -> None:
     cluster = Cluster()
     cluster.journal.killed(0, 1)
     cluster.journal.paused(500, 2)
+    cluster.journal.cluster_stops(900)
     for id in (2, 3, COORDINATOR):
         cluster.journal.died(1_000 + id, id, "exit 0 by command")
     assert cluster.lines == ["broker 1 killed: over", "broker 2 paused: no leader moved"]
@@ -374,7 +375,7 @@ def test_a_cluster_that_is_stopped_has_no_outages_any_more() -> None:
     cluster.journal.started(60_000, COORDINATOR)
     cluster.journal.killed(70_000, 1)
     assert cluster.lines[2:] == ["broker 1 killed: still down"]
-    cluster.journal.started(80_000, COORDINATOR)  # its supervisor was killed
+    cluster.journal.cluster_starts(80_000)  # its supervisor was killed
     assert cluster.lines[2:] == ["broker 1 killed: over"]
 
 

@@ -267,6 +267,7 @@ def test_an_earlier_kill_is_not_blamed_when_the_cluster_is_stopped(is_kill_over:
     if is_kill_over:
         cluster.restart(3)
     cluster.run(10, ALL)
+    cluster.journal.cluster_stops(cluster.now_ms)
     for id in (1, 2):
         cluster.states[id] = "stopped"
         cluster.journal.died(cluster.now_ms + 1, id, "exit 0 by command")

@@ -31,7 +31,7 @@ class ProcessInterval(Interval):
     died: ClusterEvent | None = None
     """The exit of a process that is down."""
     command: ClusterEvent | None = None
-    """The signal or the stop request that has caused the exit."""
+    """The event that has caused the exit; see `ProcessTimeline.ending_command`."""
     is_wiped: bool = False
     """Whether the directory of the broker was emptied after the exit."""
 
@@ -45,6 +45,8 @@ class ProcessTimeline:
         self._by_state: dict[tuple[int, Absence], deque[ProcessInterval]] = defaultdict(
             lambda: deque(maxlen=limit)
         )
+        self.cluster_stops: deque[ClusterEvent] = deque(maxlen=limit)
+        """The events with which the supervisor has begun to end all processes."""
         self.fenced: set[int] = set()
         self._unconfirmed: set[int] = set()
         self._events: dict[tuple[int, type], deque[ClusterEvent]] = defaultdict(
@@ -135,19 +137,17 @@ class ProcessTimeline:
     ) -> ClusterEvent | None:
         """Return the last event of this kind about the process, up to and including `until`. It
         has to come later in the journal than `after`."""
-        events = self._events[id, kind]
-        count = bisect_right(events, time_order(until), key=time_order)
-        if not count or (after is not None and events[count - 1].seq <= after.seq):
-            return None
-        return events[count - 1]
+        return _last_between(self._events[id, kind], after, until)
 
     def ending_command(self, id: int, until: ClusterEvent) -> ClusterEvent | None:
-        """Return the signal or the stop request for the process that was last started."""
+        """Return the signal or the stop request for the process that was last started, or else the
+        stop or the restore of the whole cluster."""
         started = self.last_event(id, e.Started, until)
         signalled = self.last_event(id, e.Signalled, until, after=started)
         if signalled is not None and e.convert_event(signalled, e.Signalled).is_deadly:
             return signalled
-        return self.last_event(id, e.Asked, until, after=started)
+        asked = self.last_event(id, e.Asked, until, after=started)
+        return asked or _last_between(self.cluster_stops, started, until)
 
     def interval_at(
         self, id: int, state: Absence, event: ClusterEvent, within_ms: int = 0
@@ -183,3 +183,12 @@ class ProcessTimeline:
             states[id] = state
             absences.append((at_ns, {id: state for id, state in states.items() if state}))
         return absences
+
+
+def _last_between(
+    events: deque[ClusterEvent], after: ClusterEvent | None, until: ClusterEvent
+) -> ClusterEvent | None:
+    count = bisect_right(events, time_order(until), key=time_order)
+    if not count or (after is not None and events[count - 1].seq <= after.seq):
+        return None
+    return events[count - 1]

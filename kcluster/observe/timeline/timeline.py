@@ -1,4 +1,4 @@
-"""Applies each event to the parts of the timeline, and finds gaps, boots and stops."""
+"""Applies each event to the parts of the timeline, and finds gaps and boots."""
 
 from __future__ import annotations
 
@@ -54,8 +54,6 @@ class Timeline:
         """Before this event, the journal has only the events of LASTING_TYPES, but all of them."""
         self._known_since_ns = 0
         self._shift_ns = 0
-        self._started: set[int] = set()
-        """The processes whose last start has no exit yet."""
 
     def begin_with(self, snapshot: ClusterSnapshot, at_ns: int, last_seq: int) -> None:
         """Take the state at this monotonic time instead of the events up to `last_seq`."""
@@ -116,25 +114,17 @@ class Timeline:
     def _apply_trace(self, event: ClusterEvent, trace: e.EventTrace) -> None:
         if isinstance(trace, e.FaultTrace):
             self.faults.apply(event, trace)
+        elif isinstance(trace, e.ClusterStopping | e.Restored):
+            self.processes.cluster_stops.append(event)
+            self.outages.end_all(event.monotonic_ns, is_time_known=True)
+        elif isinstance(trace, e.ClusterStarting):
+            # A supervisor that was killed has recorded no stop, but its faults have ended with it.
+            self.faults.end_all(event)
+            self.outages.end_all(event.monotonic_ns, is_time_known=False)
         elif event.topic:
             self.partitions.apply(trace, event.monotonic_ns)
         elif event.broker != NO_BROKER:
             self.processes.apply(event, trace)
-            self._detect_stop(event, trace)
         self.outages.apply(event, trace, self._known_since_ns)
         for victim in self.followed:
             victim.apply(event, trace, is_cause=True)
-
-    def _detect_stop(self, event: ClusterEvent, trace: e.EventTrace) -> None:
-        """No event says that the whole cluster stops, but those of its processes show it."""
-        if isinstance(trace, e.Died):
-            # Without a command about the process, it is ended to stop or to restore the cluster.
-            if trace.is_commanded and self.processes.open[event.broker].command is None:
-                self.outages.end_all(event.monotonic_ns, is_time_known=True)
-            self._started.discard(event.broker)
-        elif isinstance(trace, e.Started):
-            if event.broker in self._started:  # Its supervisor was killed, and all faults with it.
-                self._started.clear()
-                self.faults.end_all(event)
-                self.outages.end_all(event.monotonic_ns, is_time_known=False)
-            self._started.add(event.broker)

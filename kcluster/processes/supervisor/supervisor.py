@@ -154,6 +154,7 @@ class Supervisor:
         """Start all processes except those whose ids are in `skipped_ids`, and wait until clients
         can write. Raises StartFailed."""
         deadline = monotonic_ms() + timeout_ms
+        self.record_event(e.ClusterStarting(), "starts the cluster")
         self.losses.begin()
         for process in self.processes.values():
             process.silent_end_ms = 0  # a restored cluster waits for no session
@@ -177,6 +178,8 @@ class Supervisor:
         if self.phase == "stopping" and not is_forced:
             await self.wait_for_exit(self.processes)
             return []
+        if self.phase != "stopping":
+            self.record_event(e.ClusterStopping(), "stops the cluster")
         self.phase = "stopping"
         self.faults.end_all(e.FaultEnded, "ended, because the cluster is being stopped")
         for handle in (*self._restarts.values(), *self._resumes.values()):

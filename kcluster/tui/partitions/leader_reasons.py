@@ -16,6 +16,7 @@ CHANGES_MAX = 200
 STYLES = {
     "leader": "leader", "isr": "warn", "truncated": "bad", "lost": "bad", "offline": "bad",
     "deleted": "bad", "reset": "warn", "gap": "dim", "created": "label", "reassign": "label",
+    "restored": "warn",
 }  # fmt: skip
 """The style of each kind of change. Other kinds are consequences of the change before."""
 
@@ -29,7 +30,7 @@ def leader_text(partition: PartitionStatus, history: PartitionHistory | None) ->
     if not starts:
         return text
     last, *later = changes[starts[-1] :]
-    if any(change.kind in ("gap", "deleted") for change in later):
+    if any(change.kind in ("gap", "deleted", "restored") for change in later):
         return text
     order = [replica.broker for replica in partition.replicas]
     has_same_order = not any(change.kind == "reassign" for change in later)

@@ -115,6 +115,12 @@ class FakeJournal:
     def ready(self, at: float, id: int) -> None:
         self._did(at, "process", "Ready", "ready", id)
 
+    def cluster_starts(self, at: float) -> None:
+        self._did(at, "process", "ClusterStarting", "starts the cluster", NO_BROKER)
+
+    def cluster_stops(self, at: float) -> None:
+        self._did(at, "process", "ClusterStopping", "stops the cluster", NO_BROKER)
+
     def missing(self, count: int) -> None:
         """Leave out `count` sequence numbers, as if those events were lost."""
         self.recorder.next_seq += count

@@ -100,7 +100,7 @@ def test_a_fault_ends_when_its_supervisor_is_killed() -> None:
     journal.started(-900, COORDINATOR)
     fields = {"fault": 1, "kind": "request", "target": "Produce", "effect": "fails"}
     journal._did(at=-800, type="chaos", event="FaultSet", text="", id=-1, fields=fields)
-    journal.started(-500, COORDINATOR)
+    journal.cluster_starts(-500)
     assert faults(journal) == []
     journal._did(
         at=100, type="chaos", event="FaultSet", text="", id=-1, fields=fields | {"target": "Fetch"}
