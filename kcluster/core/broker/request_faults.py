@@ -18,7 +18,7 @@ fetch sessions apply only to such fetches, and as a whole, as in Kafka.
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
@@ -31,7 +31,7 @@ from kcluster.core.broker.connection import NAME_CHARACTERS
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.errors import ErrorCode
 from kcluster.wire.apis import API_VERSIONS, SHARE_FETCH
-from kcluster.wire.bus.faults import STRUCK_CLIENTS_MAX, FaultStruck
+from kcluster.wire.bus.faults import STRUCK_CLIENTS_MAX, STRUCK_TOPICS_MAX, FaultStruck
 from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.codec.message import Message, Struct, encode
 from kcluster.wire.error_responses import (
@@ -58,6 +58,8 @@ _READING: Final = frozenset({
     "OffsetForLeaderEpoch", "ConsumerGroupDescribe",
 })  # fmt: skip
 """The APIs that only read, besides those whose names begin with Describe or List."""
+_NAME_FIELDS: Final = ("name", "topic", "topic_name")
+"""The fields in which the topics of requests and responses have their names."""
 _OF_SESSIONS: Final = frozenset(
     {
         ErrorCode.FETCH_SESSION_ID_NOT_FOUND,
@@ -169,7 +171,7 @@ class RequestFaults(msgspec.Struct, eq=False, kw_only=True):
             if not number:
                 return request
             fault = self._faults[number]
-            self._count_hit(number, call.header.client_id or "")
+            self._count_hit(number, call, request)
             if not fault.delay_ms:
                 self.count_towards_limit(number)
         fault = fault.resolve_partition(self._state.image.topics)
@@ -230,12 +232,29 @@ class RequestFaults(msgspec.Struct, eq=False, kw_only=True):
         call.faulty_response.refused = refused
         return rest
 
-    def _count_hit(self, number: int, client_id: str) -> None:
+    def _count_hit(self, number: int, call: Call, request: Message) -> None:
         hits = self._unreported.setdefault(number, FaultStruck(number))
         hits.requests += 1
-        client_id = client_id[:NAME_CHARACTERS]
+        client_id = (call.header.client_id or "")[:NAME_CHARACTERS]
         if client_id not in hits.client_ids and len(hits.client_ids) < STRUCK_CLIENTS_MAX:
             hits.client_ids.append(client_id)
+        existing = self._state.image.topics
+        fault = self._faults[number].resolve_partition(existing)
+        for name in [fault.topic] if fault.topic else self._named_topics(call, request):
+            if name in existing and len(hits.topics) < STRUCK_TOPICS_MAX:
+                hits.topics.add(name)
+
+    def _named_topics(self, call: Call, request: Message) -> Iterator[str]:
+        """Yield the topics that a request names by name or by id, and those of its fetch session.
+        They need not exist."""
+        names_by_id = self._state.image.topic_names
+        for topic in topics_of(request):
+            name = next(filter(None, (getattr(topic, field, "") for field in _NAME_FIELDS)), "")
+            yield name or names_by_id.get(getattr(topic, "topic_id", b""), "")
+        if isinstance(request, fetch.FetchRequest) and (
+            session := self._fetch_session(call, request)
+        ):
+            yield from (part.name or "" for part in session.partitions.values())
 
     def count_towards_limit(self, fault_number: int) -> None:
         """Count a request towards the number of requests (`times`) after which its fault ends. A
@@ -339,7 +358,7 @@ class RequestFaults(msgspec.Struct, eq=False, kw_only=True):
         topic = self._state.image.topics.get(fault.topic)
 
         def is_fault_topic(request_topic: Struct) -> bool:
-            names = (getattr(request_topic, name, None) for name in ("name", "topic", "topic_name"))
+            names = (getattr(request_topic, name, None) for name in _NAME_FIELDS)
             return fault.topic in names or (
                 topic is not None and getattr(request_topic, "topic_id", None) == topic.id
             )

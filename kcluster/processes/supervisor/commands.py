@@ -208,6 +208,7 @@ class CommandHandler:
             broker_session_ms=cluster.broker_session_ms,
             losses=losses,
             unknown_losses=supervisor.losses.unknown,
+            struck_topics=dict(supervisor.faults.struck_topics),
         )
 
     # --- commands -------------------------------------------------------------------------

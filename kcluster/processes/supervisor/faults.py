@@ -25,6 +25,7 @@ from kcluster.processes.supervisor.waiting import ProcessWaiters
 from kcluster.wire.bus.control import Done
 from kcluster.wire.bus.faults import (
     STRUCK_CLIENTS_MAX,
+    STRUCK_TOPICS_MAX,
     ActiveFault,
     ClientFault,
     DiskFault,
@@ -69,6 +70,9 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
     """Wall clock time at which a fault has last ended."""
     delayed_until_ms: dict[int, int] = {}
     """For each process, the wall clock time until which an ended disk fault may block it."""
+    struck_topics: dict[str, int] = {}
+    """For each topic, the number of the last report that has named it; the oldest first."""
+    _report_number: int = 0
     _active: dict[int, TrackedFault] = {}
     """The active faults, by their numbers."""
     _ended: dict[int, TrackedFault] = {}
@@ -178,6 +182,7 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
         """Count the requests that a fault has hit, even if the fault has ended.
 
         End a fault that has hit as many requests as it should."""
+        self._note_struck_topics(report.topics)
         tracked = self._active.get(report.number) or self._ended.get(report.number)
         if tracked is None or not isinstance(tracked.fault, RequestFault):
             return
@@ -188,6 +193,14 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
         tracked.finished += report.finished
         if 0 < tracked.fault.times <= tracked.finished:
             self.end([report.number], FaultEnded, "ended, because no more requests were to fail")
+
+    def _note_struck_topics(self, topics: Iterable[str]) -> None:
+        self._report_number += 1
+        for topic in topics:
+            self.struck_topics.pop(topic, None)
+            self.struck_topics[topic] = self._report_number
+            if len(self.struck_topics) > STRUCK_TOPICS_MAX:
+                del self.struck_topics[next(iter(self.struck_topics))]
 
     def describe(self, number: int) -> Done:
         """Return the state of an active or recently ended fault.

@@ -429,6 +429,9 @@ class Description(msgspec.Struct, frozen=True, tag=True):
     """The losses of the existing topics since the cluster was started or restored."""
     unknown_losses: str = NO_LEDGER
     """Why there may be further losses; empty if the ledger is complete."""
+    struck_topics: dict[str, int] = {}
+    """By topic name, a number that rises whenever a request fault strikes that topic. It stays when
+    the fault ends. At most STRUCK_TOPICS_MAX topics are kept, those that were struck last."""
 
     @property
     def like_kafka(self) -> str:

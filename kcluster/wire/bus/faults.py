@@ -303,6 +303,10 @@ STRUCK_CLIENTS_MAX: Final = 20
 stay."""
 
 
+STRUCK_TOPICS_MAX: Final = 10_000
+"""How many topics a `FaultStruck` names, and how many of them the supervisor keeps."""
+
+
 class FaultStruck(msgspec.Struct, tag=True):
     """Broker to supervisor: how many requests have triggered a request fault in one turn of the
     event loop, and from which clients."""
@@ -312,6 +316,8 @@ class FaultStruck(msgspec.Struct, tag=True):
     client_ids: list[str] = []
     finished: int = 0
     """How many more requests count towards the `times` of the fault: their delay is over."""
+    topics: set[str] = set()
+    """The existing topics that the requests name. A fault with a topic strikes only that one."""
 
 
 if TYPE_CHECKING:

@@ -70,7 +70,41 @@ def test_only_the_meant_requests_are_counted_and_fail() -> None:
         leader.send_request(produce(b"value"), 9, correlation=2 * number + 1)
         errors.append(error(leader.answers()[-1]))
     assert errors == [0, REFUSED, REFUSED, 0, 0]
-    assert leader.take_messages(FaultStruck) == [FaultStruck(1, 1, ["test"], 1)] * 2
+    assert leader.take_messages(FaultStruck) == [FaultStruck(1, 1, ["test"], 1, {"orders"})] * 2
+
+
+def struck_topics(leader: Member) -> set[str]:
+    return {topic for report in leader.take_messages(FaultStruck) for topic in report.topics}
+
+
+@pytest.mark.parametrize("version", [12, 16])
+def test_a_struck_topic_is_reported_by_name_also_if_the_request_has_its_id(version: int) -> None:
+    leader = broken(error=REFUSED)
+    leader.send_request(fetch(0), version)
+    assert struck_topics(leader) == {"orders"}
+
+
+@pytest.mark.parametrize(
+    ("fault_topic", "struck"),
+    [("", {"orders"}), ("orders", {"orders"}), ("missing", set())],
+)
+def test_only_existing_topics_that_the_fault_is_for_are_reported(
+    fault_topic: str, struck: set[str]
+) -> None:
+    leader = broken(error=ErrorCode.LEADER_NOT_AVAILABLE, topic=fault_topic)
+    topics = [MetadataRequestTopic(name=name) for name in ("orders", "missing")]
+    leader.send_request(MetadataRequest(topics=topics, allow_auto_topic_creation=False), 12)
+    assert struck_topics(leader) == struck
+
+
+def test_an_incremental_fetch_strikes_the_topics_of_its_session() -> None:
+    leader = broken(api=FETCH, error=REFUSED, first=2)
+    request = fetch(0, max_wait_ms=0)
+    request.session_epoch = 0
+    leader.send_request(request, 16)
+    session_id = leader.answer().session_id
+    leader.send_request(FetchRequest(session_id=session_id, session_epoch=1), 16, correlation=2)
+    assert struck_topics(leader) == {"orders"}
 
 
 def test_requests_of_other_clients_and_topics_are_served() -> None:
@@ -170,7 +204,7 @@ def test_a_late_request_takes_effect_late_and_holds_up_those_behind_it() -> None
     leader.harness.wait(199)
     assert leader.records() == [b"third"]
     # The supervisor would end the fault, and so the delay, if the request were finished.
-    assert leader.take_messages(FaultStruck) == [FaultStruck(1, 1, ["test"], finished=0)]
+    assert leader.take_messages(FaultStruck) == [FaultStruck(1, 1, ["test"], 0, {"orders"})]
     leader.harness.wait(1)
     assert leader.take_messages(FaultStruck)[-1:] == [FaultStruck(1, finished=1)]
     assert leader.records() == [b"third", b"first", b"second"]

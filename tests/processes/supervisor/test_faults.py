@@ -6,6 +6,7 @@ import os
 import signal
 from collections.abc import Callable
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -14,7 +15,7 @@ from kcluster.errors import UsageError
 from kcluster.processes.datadir.journal import read_events
 from kcluster.processes.supervisor import faults
 from kcluster.wire.bus import control as c
-from kcluster.wire.bus.faults import DiskFault, LinkFault
+from kcluster.wire.bus.faults import STRUCK_TOPICS_MAX, DiskFault, FaultStruck, LinkFault
 from tests.support.processes.toy_clusters import ToyCluster, misbehave
 from tests.support.waiting import wait_until
 
@@ -134,3 +135,16 @@ def test_a_fault_that_cannot_be_is_refused(toys: Toys, monkeypatch: pytest.Monke
             control.run_command(c.SetFault(CUT))
         with pytest.raises(UsageError, match=f"{faults.ACTIVE_MAX} faults are active"):
             control.run_command(c.SetFault(CUT))
+
+
+def test_the_topics_that_were_struck_last_are_kept_with_rising_numbers() -> None:
+    registry = faults.FaultRegistry(
+        processes={}, waiters=Mock(), send_to=Mock(), record_event=Mock(), loop=Mock()
+    )
+    registry.count_hits(FaultStruck(1, topics={"again", "once"}))
+    before = registry.struck_topics["again"]
+    others = {f"topic-{number}" for number in range(STRUCK_TOPICS_MAX - 1)}
+    registry.count_hits(FaultStruck(1, topics={"again"}))
+    registry.count_hits(FaultStruck(1, topics=others))
+    assert registry.struck_topics.keys() == {"again", *others}
+    assert registry.struck_topics["again"] > before
