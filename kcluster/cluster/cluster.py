@@ -659,7 +659,8 @@ class Cluster:
         CheckFailed if a topic has lost acknowledged records, or an outage in the report is longer
         than `max_outage` seconds; failing requests are no such outage. It
         raises Unhealthy if fewer than `min_faults` faults were triggered; `report` has the verdict
-        anyway. `repair` and `reset` end the scenario. If the program exits
+        anyway. Each command that breaks something counts as one fault each time that it runs.
+        `repair` and `reset` end the scenario. If the program exits
         first, the process of the scenario repairs the cluster and exits."""
         scenario_run = Chaos(self.name, str(scenario), duration, seed, min_faults, max_outage)
         self._scenarios += (scenario_run,)

@@ -263,6 +263,7 @@ def test_a_fault_does_not_outlive_a_supervisor_that_was_killed() -> None:
     journal.started(0, COORDINATOR)
     created(journal)
     journal.faulty(1_000, 1, "1-coordinator")
+    journal.cluster_starts(60_000)
     journal.started(60_000, COORDINATOR)
     fenced = t.BrokerFenced(1, "session expired", 3_001)
     journal.coordinator(

@@ -158,6 +158,7 @@ def test_a_fault_ends_with_a_supervisor_that_is_killed_while_the_coordinator_is_
         journal.started(0, id)
     journal.killed(100, COORDINATOR)
     journal.faulty(200, 1, "1-2")
+    journal.cluster_starts(8_990)
     for id in (COORDINATOR, 1):
         journal.started(9_000, id)
     timeline = timeline_of(journal.events)
