@@ -64,6 +64,13 @@ def test_the_loss_of_a_rack_fails_only_for_a_topic_without_replicas_elsewhere(
     assert values(cluster, "orders") == [b"tea"]
 
 
+def test_the_forecast_counts_the_records_of_a_paused_broker(cluster: Cluster) -> None:
+    cluster.topic("single", num_partitions=1, replication_factor=1).send("tea")
+    paused = cluster.pause(leader_of="single-0")
+    forecast = ok("kill-broker", str(paused), "--wipe", "--dry-run", "-c", cluster.name)
+    assert "single-0 could lose acknowledged records" in forecast
+
+
 def test_a_snapshot_restores_what_a_wipe_has_deleted(cluster: Cluster) -> None:
     large = b"x" * 300_000  # The snapshot shares a segment of this size with the brokers.
     cluster.topic("orders", num_partitions=1).send(large)

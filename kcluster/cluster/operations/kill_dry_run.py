@@ -18,6 +18,7 @@ from kcluster.core.coordinators.id_partitioning import partition_of
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import KclusterError, NotFound
 from kcluster.observe.kill_prediction import predict_kill
+from kcluster.observe.snapshot import ReplicaStatus
 from kcluster.observe.timeline.partitions import STATES, OutageState
 from kcluster.observe.topic_impact import explain_conditions, is_users_topic
 from kcluster.supervisor_client.process_commands import require_only_brokers_to_wipe
@@ -76,7 +77,7 @@ def forecast_kill(
         partition
         for partition in snapshot.partitions
         if plan.loses_files and partition.isr and set(ids).issuperset(partition.isr + partition.elr)
-        if partition.leader_replica.log_end != partition.leader_replica.log_start
+        if _may_have_records(partition.leader_replica)
         if plan.wipes or int(setting_of(partition.topic, "flush.messages")) != 1
     ]
     lossy = {partition.tp for partition in at_risk + prediction.unclean}
@@ -94,6 +95,11 @@ def forecast_kill(
         ],
     )
     return ids, forecast
+
+
+def _may_have_records(replica: ReplicaStatus) -> bool:
+    """A broker that is paused does not report its log."""
+    return replica.log_end is None or replica.log_end != replica.log_start
 
 
 def _groups_that_depend_on(

@@ -6,6 +6,7 @@ import asyncio
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
+import msgspec
 import pytest
 
 from kcluster.basics.process_ids import COORDINATOR
@@ -62,3 +63,19 @@ def test_a_disk_fault_for_a_topic_spares_the_partition_of_the_same_name(
     asyncio.run(CommandHandler(supervisor).execute(command))
     fault, _ = supervisor.faults.activate.call_args.args
     assert [name for name in logs if fault.affects(f"{name}/0.log")] == affected
+
+
+def test_a_wipe_that_fails_is_an_error_and_the_broker_still_restarts() -> None:
+    supervisor = Mock(phase="up", processes={1: Mock(id=1, silent_end_ms=0, ends_silently=False)})
+    supervisor.wait_for_exit = AsyncMock(return_value=True)
+    supervisor.await_file_changes = AsyncMock(return_value=["Read-only file system"])
+    command = c.KillAndWipe(c.Kill([1], restart_after_ms=5))
+    response = asyncio.run(CommandHandler(supervisor).execute(command))
+    assert isinstance(response, c.Refused) and response.why == "Read-only file system"
+    supervisor.restart_later.assert_called_once_with(1, 5)
+
+
+def test_a_supervisor_that_knows_only_ordinary_commands_cannot_take_a_wipe_for_a_kill() -> None:
+    wipe = msgspec.msgpack.encode(c.KillAndWipe(c.Kill([1])))
+    with pytest.raises(msgspec.ValidationError):
+        msgspec.msgpack.decode(wipe, type=c.OrdinaryCommand)
