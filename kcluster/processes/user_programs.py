@@ -151,16 +151,20 @@ class ProgramRunner:
         return any(map(_reaches_active_process, self._targets(process)))
 
     def terminate(self, process: subprocess.Popen[bytes]) -> int | None:
-        """Return the exit code of a program that has exited.
+        """Return the exit code of a program. If it still runs, first stop it and its descendants
+        with SIGTERM, and kill what is left after `END_S`.
 
-        Otherwise, stop it and its descendants with SIGTERM, kill what is left after `END_S`, and
-        return None."""
+        Returns None if the exit code only says that one of these signals has ended the program."""
         if (status := process.poll()) is not None:
             return shell_exit_code(status)
+        sent = [signal.SIGTERM]
         self.signal(process, signal.SIGTERM)
         clock.wait_until(lambda: not self.is_running(process), END_S, POLL_S)
+        if process.poll() is None:
+            sent.append(signal.SIGKILL)
         self.kill(process)
-        return None
+        code = shell_exit_code(process.returncode)
+        return None if code - SIGNALLED in sent else code
 
     def kill(self, process: subprocess.Popen[bytes]) -> None:
         """Kill a program, if it still runs, and its descendants."""
