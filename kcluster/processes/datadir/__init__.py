@@ -6,6 +6,7 @@ metadata_check         refuses a start with missing or old metadata
 log_histories          lets the logs of a copy or a snapshot begin a history of their own
 leftovers              removes the directories that ephemeral clusters have left over
 journal                the journal of events on disk
+journal_follower       collects the new events of the journal, across its rotations
 snapshot_files         the snapshots of a cluster on disk
 snapshot_sizes         notices when the segments of a snapshot have changed
 certificates           the certificates that a cluster with TLS has
