@@ -19,13 +19,8 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import flag, option, value_source
 from kcluster.cli.framework.signal_handlers import catch_interrupts
-from kcluster.cli.reports.verdict import (
-    VerdictFormat,
-    VerdictOutput,
-    exit_code,
-    print_verdict,
-    rebuild_command_line,
-)
+from kcluster.cli.reports.typed_command import typed_command
+from kcluster.cli.reports.verdict import VerdictFormat, VerdictOutput, exit_code, print_verdict
 from kcluster.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -159,7 +154,7 @@ def load(
         raise InvalidInput(f"{name} needs readers", "--readers is 0", "--readers 2")
     brokers = connection_options.broker_target(cluster, bootstrap)
     is_chosen = value_source(context, "topic") != "DEFAULT"
-    command = rebuild_command_line(context)
+    command = typed_command(context)
     task = LoadTask(plan, command, cluster, bootstrap, brokers, is_topic_chosen=is_chosen)
     printer = _ProgressPrinter(as_json=progress and is_json, has_transactions=transactions)
     with wait_reasons.explain_waits(cluster if bootstrap is None else None):

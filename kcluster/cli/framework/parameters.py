@@ -50,6 +50,9 @@ config files and environment variables. The last name is the one that kcluster p
 
 TYPED: Final = "COMMANDLINE"
 
+_WORDS_KEY: Final = "kcluster.words"
+"""Key in Click's `Context.meta` for the result of `typed_words`."""
+
 
 def option[T](usage: str, help: str, default: T | EllipsisType | None = None, **more: Any) -> T:
     """Declare an option. `usage` has its names and its metavar, such as "-n, --count N". With the
@@ -137,6 +140,11 @@ def value_source(context: Any, name: str) -> str:
     """Return Click's name for where the value of a parameter comes from: TYPED, "ENVIRONMENT",
     "DEFAULT_MAP" for a config file, or "DEFAULT", also for a command without that parameter."""
     return str(getattr(context.get_parameter_source(name), "name", "DEFAULT"))
+
+
+def typed_words(context: Any) -> list[str]:
+    """Return the words of the command line that follow the name of the command."""
+    return list(context.meta[_WORDS_KEY])
 
 
 def enum_choices(param: Any) -> list[str]:
@@ -233,6 +241,7 @@ def _install_param_parsers(command: Any, added_options: AddedOptions) -> None:
         for below in command.commands.values():
             _install_param_parsers(below, added_options)
         return
+    command.parse_args = functools.partial(_keep_and_parse_words, command.parse_args)
     function = inspect.unwrap(command.callback)
     for param in command.params:
         param.process_value = ParamParser(param, function)
@@ -242,6 +251,13 @@ def _install_param_parsers(command: Any, added_options: AddedOptions) -> None:
             param.expose_value = False
             param.process_value = ParamParser(param, declaring)
             command.params.append(param)
+
+
+def _keep_and_parse_words(
+    parse: Callable[[Any, list[str]], Any], context: Any, words: list[str]
+) -> Any:
+    context.meta[_WORDS_KEY] = tuple(words)  # Click consumes the list.
+    return parse(context, words)
 
 
 def _help_option(make_option: Callable[[Any], Any], context: Any) -> Any:

@@ -125,7 +125,7 @@ def test_a_load_on_a_sound_cluster_finds_everything_on_every_replica(cluster: Li
     assert scanned == 3 * report["sent"]
     assert sum(report["course"]["samples"]["acknowledged"]) == report["sent"]
     published = list_loads(cluster.name)[-1]
-    assert published.command.startswith("kcluster load --topic load-sound")
+    assert published.command.startswith("kcluster load ") and "load-sound" in published.command
     assert published.verdict is not None
     assert published.verdict.acknowledged == report["acknowledged"]
 
