@@ -22,6 +22,7 @@ from kcluster.cli.framework.signal_handlers import catch_interrupts
 from kcluster.cli.reports.typed_command import typed_command
 from kcluster.cli.reports.verdict import VerdictFormat, VerdictOutput, exit_code, print_verdict
 from kcluster.errors import InvalidInput
+from kcluster.tools.chaos.load.plan import PRODUCERS, RATE, READERS, LoadPlan, LoadTask, TopicChosen
 
 if TYPE_CHECKING:
     from kcluster.tools.chaos.load.run import Progress
@@ -58,13 +59,22 @@ def load(
         "--transactions", "Write in transactions, abort some of them, and read with read_committed."
     ),
     rate: float = option(
-        "--rate RATE", "Records per second: 500, 10k; 0 for no limit.", 1000, min=0
+        "--rate RATE",
+        "Records per second: 500, 10k; 0 for no limit.",
+        1000,
+        min=RATE.low,
+        max=RATE.high,
     ),
     duration: str = option("--duration TIME", "How long to write: 10s, 5m; 0 until Ctrl-C.", "10s"),
     size: int = option("--size BYTES", "Size of each value: 100, 1k.", 100, min=1, max=900_000),
-    producers: int = option("--producers N", "Number of producers.", 1, min=1, max=100),
+    producers: int = option(
+        "--producers N", "Number of producers.", 1, min=PRODUCERS.low, max=PRODUCERS.high
+    ),
     readers: int | None = option(
-        "--readers N", "Number of consumers: 1, or 2 with --group or --share.", min=0, max=100
+        "--readers N",
+        "Number of consumers: 1, or 2 with --group or --share.",
+        min=READERS.low,
+        max=READERS.high,
     ),
     group: str | None = option("-g, --group GROUP", "Consumer group that the readers join."),
     share: bool = flag(
@@ -116,7 +126,6 @@ def load(
     kcluster load --share --readers 4 --partitions 2
     """
     from kcluster.cli.reports import wait_reasons
-    from kcluster.tools.chaos.load.plan import LoadPlan, LoadTask
     from kcluster.tools.chaos.load.run import run_load
 
     is_json = output_format is VerdictFormat.JSON
@@ -175,7 +184,6 @@ class _ProgressPrinter:
         self._printed_s = 0.0
 
     def print(self, progress: Progress) -> None:
-        from kcluster.tools.chaos.load.plan import TopicChosen
         from kcluster.tools.chaos.load.run import WritingEnded
 
         if isinstance(progress, str):

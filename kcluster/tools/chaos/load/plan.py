@@ -3,12 +3,24 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
     from kcluster.client.transport.connect import ConnectionTarget
 
 DEFAULT_TOPIC: Final = "load"
+
+
+class Bounds(NamedTuple):
+    """The inclusive range of a setting, for `kcluster load` and for the `[load]` of a scenario."""
+
+    low: int
+    high: int | None = None
+
+
+RATE: Final = Bounds(0)
+PRODUCERS: Final = Bounds(1, 100)
+READERS: Final = Bounds(0, 100)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

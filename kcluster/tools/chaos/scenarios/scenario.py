@@ -30,6 +30,7 @@ from kcluster.basics.partitions import NO_LEADER
 from kcluster.basics.quantities import parse_duration_ms
 from kcluster.errors import InvalidInput, NotFound, UsageError
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
+from kcluster.tools.chaos.load.plan import PRODUCERS, RATE, READERS
 
 SHIPPED: Final = Path(__file__).with_name("shipped")
 """The directory of the scenarios that belong to kcluster."""
@@ -63,10 +64,10 @@ _ALL_IN_SYNC: Final = "all replicas are in sync"
 class LoadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="kebab"):
     """How the checked load writes and reads, like the options of `kcluster load`."""
 
-    rate: Annotated[float, msgspec.Meta(ge=0)] = 1000.0
+    rate: Annotated[float, msgspec.Meta(ge=RATE.low, le=RATE.high)] = 1000.0
     """Records per second; 0 for no limit."""
-    producers: Annotated[int, msgspec.Meta(ge=1)] = 1
-    readers: Annotated[int, msgspec.Meta(ge=0)] = 1
+    producers: Annotated[int, msgspec.Meta(ge=PRODUCERS.low, le=PRODUCERS.high)] = 1
+    readers: Annotated[int, msgspec.Meta(ge=READERS.low, le=READERS.high)] = 1
     group: str | None = None
     transactions: bool = False
     share: bool = False

@@ -140,6 +140,21 @@ def test_a_rate_of_0_means_no_limit_as_in_the_load_command(
     assert _make_load_plan(Some(acks=-1, min_faults=0), parse_scenario(path)).rate == planned
 
 
+@pytest.mark.parametrize("name", ["producers", "readers"])
+def test_the_load_has_the_bounds_of_the_load_command(
+    name: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    path = tmp_path / "mine.toml"
+    path.write_text(f"{STEP}[load]\n{name} = 100")
+    assert getattr(parse_scenario(path).load, name) == 100
+    path.write_text(f"{STEP}[load]\n{name} = 101")
+    with pytest.raises(InvalidInput) as refused:
+        parse_scenario(path)
+    assert f"<= 100 - at `$.load.{name}`" in refused.value.why
+    assert main.run(["load", f"--{name}", "101"]) == InvalidInput.exit_code
+    assert "x<=100" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_files_are_read_as_editors_save_them(encoding: str, tmp_path: Path) -> None:
     path = tmp_path / "My scenario.toml"
