@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import subprocess
 import time
@@ -17,11 +18,11 @@ from kcluster.basics.interpreter import child_environment, python_command
 from kcluster.cluster.operations.repair import repair
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.errors import EXIT_CHECK_FAILED, InvalidInput, NotFound, NotRunning, UsageError
-from kcluster.observe.event_traces import Died, trace_of
+from kcluster.observe.event_traces import Died, is_kind, trace_of
 from kcluster.observe.snapshot import ClusterSnapshot
-from kcluster.processes.datadir.journal import last_events
+from kcluster.processes.datadir.journal_follower import JournalFollower
 from kcluster.supervisor_client.directories import cluster_directory
-from kcluster.tools.chaos.load_checks.fault_periods import command_effect_time_ms
+from kcluster.tools.chaos.load_checks.fault_periods import ENDS, command_effect_time_ms
 from kcluster.tools.chaos.scenarios.scenario import (
     SHIPPED,
     Scenario,
@@ -37,7 +38,7 @@ from kcluster.tools.chaos.scenarios.scenario import (
     undetected_dead_brokers,
 )
 from kcluster.wire.bus.control import Refused
-from kcluster.wire.bus.events import ClusterEvent
+from kcluster.wire.bus.events import LASTING_TYPES, ClusterEvent
 
 POLL_S: Final = 0.1
 """How often states are compared with the conditions of steps."""
@@ -49,8 +50,9 @@ first step begins early."""
 END_S: Final = 30.0
 """How long a command may go on when the scenario is over."""
 
-EVENTS_FIRST: Final = 256
-"""How many events are read at first to find the events of a command."""
+FAULT_TYPES: Final = LASTING_TYPES | {"clock"}
+"""The types of the events that show the effect of a command. Decoding the many events of partitions
+would delay the threads of the load."""
 
 CHECK_OPTIONS: Final = ("--check", "--max-outage")
 """A step with one of these options asks for a check, which passes only with exit code 0."""
@@ -99,6 +101,31 @@ def _step_error(stdout: bytes, exit_code: int) -> UsageError | None:
     return UsageError(f"exit code {exit_code}") if exit_code else None
 
 
+def _run_command(
+    words: list[str], cluster: str, is_over: Callable[[], bool], on_poll: Callable[[], None]
+) -> UsageError | None:
+    """Run a command of kcluster, and return its error. `on_poll` is called while it runs."""
+    with subprocess.Popen(
+        python_command("kcluster.cli.scenario_step", *words),
+        env=child_environment() | variables_for_cluster(cluster),
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.DEVNULL,
+    ) as process:
+        limit_s: float | None = None
+        try:
+            while limit_s is None or time.monotonic() <= limit_s:
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    refused, _ = process.communicate(timeout=POLL_S)
+                    return _step_error(refused, process.returncode)
+                on_poll()
+                if limit_s is None and is_over():
+                    limit_s = time.monotonic() + END_S
+        finally:
+            process.kill()
+    return UsageError(f"it was still running {END_S:g} s after the end of the run")
+
+
 class PendingStep(msgspec.Struct):
     """A step that is still to run."""
 
@@ -112,6 +139,41 @@ class PendingStep(msgspec.Struct):
     has_run: bool = False
 
 
+class _CommandEffect:
+    """Finds in the journal what a command does that is started now."""
+
+    def __init__(self, cluster: str) -> None:
+        self._journal = JournalFollower(cluster_directory(cluster) / "logs")
+        self._started_ms = wall_ms()
+        self._events: list[ClusterEvent] = []
+        self.fault_ms: int | None = None
+        """When the first fault since the start of the command began, by the wall clock."""
+
+    def read_journal(self) -> None:
+        count = len(self._events)
+        self._events += self._journal.new_events(FAULT_TYPES)
+        if self.fault_ms is None and len(self._events) > count:
+            # The fault of an earlier command may end before this command has done anything.
+            others = [event for event in self._events if not is_kind(event, *ENDS)]
+            at_ms = command_effect_time_ms(others, self._started_ms)
+            self.fault_ms = at_ms if at_ms > self._started_ms else None
+
+    def time_ms(self) -> int:
+        """Return when the command took effect. A command such as `heal` only ends faults."""
+        return self.fault_ms or command_effect_time_ms(self._events, self._started_ms)
+
+    def silently_dead_brokers(self) -> set[int]:
+        """Return the brokers that have exited without the cluster being told."""
+        return {
+            event.broker
+            for event in self._events
+            if isinstance(trace := trace_of(event), Died) and trace.is_silent
+        }
+
+    def close(self) -> None:
+        self._journal.close()
+
+
 class StepRunner:
     def __init__(
         self,
@@ -122,8 +184,9 @@ class StepRunner:
         on_step: Callable[[int, str, str], None],
         is_writing: Callable[[], bool],
     ) -> None:
-        """Prepare to run the steps of a scenario. `on_step` is called for each command with the
-        wall clock time in ms at which it took effect, its text, and why it failed (or "").
+        """Prepare to run the steps of a scenario. `on_step` is called as soon as a command has taken
+        effect, with the wall clock time of that in ms, its text, and why it failed (or ""). It is
+        called again only if the command fails later.
         `is_writing` says whether a record of the load was acknowledged."""
         self._cluster = cluster
         self._topic = topic
@@ -195,45 +258,41 @@ class StepRunner:
     def _run_step_command(self, text: str, is_over: Callable[[], bool]) -> set[int]:
         """Run one command of a step. Returns the brokers that have exited meanwhile without the
         cluster being told."""
-        started_ms = wall_ms()
         try:
             state = self._cluster_state()
             words = resolve_placeholders(text, state, self._topic, self._random)
         except UsageError as error:
             self._errors[text] = error
-            self._note(started_ms, text, error.what)
+            self._note(wall_ms(), text, error.what)
             return set()
-        if failure := self._run_command(words, is_over):
+        line = " ".join(words)
+        with contextlib.closing(_CommandEffect(self._cluster)) as effect:
+
+            def report_fault() -> None:
+                if effect.fault_ms is None:
+                    effect.read_journal()
+                    if effect.fault_ms is not None:
+                        self._note(effect.fault_ms, line, "")
+
+            failure = _run_command(words, self._cluster, is_over, report_fault)
+            is_reported = effect.fault_ms is not None
+            effect.read_journal()
+        if failure is not None and failure.exit_code == EXIT_CHECK_FAILED:
+            self.failed_checks.add(f"{line}: its check has not passed")
+            failure = None  # The command has done its work.
+        if not is_reported:
+            self._note(effect.time_ms(), line, failure.what if failure else "")
+        elif failure is not None:
+            self._note(wall_ms(), line, failure.what)
+        if failure is not None:
             self._errors[text] = failure
             if _lacks_result_of_check(words, failure, state):
-                self.failed_checks.add(
-                    f"{' '.join(words)}: its check has no result: {failure.what}"
-                )
+                self.failed_checks.add(f"{line}: its check has no result: {failure.what}")
         else:
             self._succeeded.add(text)
             if missing_fault_target(words, state):
                 self._without_target[text] = words
-        events = [event for event in self._recent_events(started_ms) if event.at_ms >= started_ms]
-        problem = failure.what if failure else ""
-        self._note(command_effect_time_ms(events, started_ms), " ".join(words), problem)
-        silently_dead = set()
-        for event in events:
-            trace = trace_of(event)
-            if isinstance(trace, Died) and trace.is_silent:
-                silently_dead.add(event.broker)
-        return silently_dead
-
-    def _recent_events(self, since_ms: int) -> list[ClusterEvent]:
-        """Return the end of the journal, beginning with an event before `since_ms`.
-
-        Reading the whole journal would delay the threads of the load.
-        """
-        count = EVENTS_FIRST
-        while True:
-            events = last_events(cluster_directory(self._cluster) / "logs", count)
-            if len(events) < count or events[0].at_ms < since_ms:
-                return events
-            count *= 4
+        return effect.silently_dead_brokers()
 
     def steps_never_run(self) -> list[int]:
         """Return the numbers of the steps whose time or state has not come, counted from 1."""
@@ -267,32 +326,6 @@ class StepRunner:
             repair(self._connections)
         except UsageError as error:
             self._note(wall_ms(), "repair", error.what)
-
-    def _run_command(self, words: list[str], is_over: Callable[[], bool]) -> UsageError | None:
-        """Run a command of kcluster, and return its error."""
-        process = subprocess.Popen(
-            python_command("kcluster.cli.scenario_step", *words),
-            env=child_environment() | variables_for_cluster(self._cluster),
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
-        )
-        limit_s: float | None = None
-        while True:
-            try:
-                refused, _ = process.communicate(timeout=POLL_S)
-                break
-            except subprocess.TimeoutExpired:
-                if limit_s is None and is_over():
-                    limit_s = time.monotonic() + END_S
-                if limit_s is not None and time.monotonic() > limit_s:
-                    process.kill()
-                    process.communicate()
-                    return UsageError(f"it was still running {END_S:g} s after the end of the run")
-        if process.returncode == EXIT_CHECK_FAILED:
-            self.failed_checks.add(f"{' '.join(words)}: its check has not passed")
-            return None  # The command has done its work.
-        return _step_error(refused, process.returncode)
 
     def close(self) -> None:
         self._connections.close()

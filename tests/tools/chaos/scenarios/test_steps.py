@@ -1,0 +1,131 @@
+"""`StepRunner` runs the commands of a scenario, and says when they strike and what is left."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from kcluster.basics import clock
+from kcluster.errors import TimedOut, UsageError
+from kcluster.processes.datadir.journal import Journal
+from kcluster.tools.chaos.scenarios import steps as steps_module
+from kcluster.tools.chaos.scenarios.scenario import Scenario, ScenarioStep
+from kcluster.tools.chaos.scenarios.steps import StepRunner
+from tests.support.observe.fake_journal import NOON_MS, FakeJournal
+
+Poll = Callable[[], None]
+
+
+class ScriptedCluster:
+    """Stands in for a cluster and for the processes of commands. `act` is what a command does."""
+
+    def __init__(self, journal: Journal) -> None:
+        self._journal = journal
+        self.events = FakeJournal()
+        self.now_ms = NOON_MS
+        self.ids = [1, 2, 3]
+        self.lines: list[str] = []
+        self.notes: list[tuple[int, str, str]] = []
+        self.ended_ms: int | None = None
+        self.act: Callable[[list[str], Poll], UsageError | None] = self.kill
+
+    def snapshot(self) -> SimpleNamespace:
+        brokers = [
+            SimpleNamespace(id=id, pid=1, state="running", session_left_ms=0) for id in self.ids
+        ]
+        return SimpleNamespace(brokers=brokers, partitions=[])
+
+    def record(self, add: Callable[[float, int], None], id: int) -> None:
+        """Write events of a broker, 100 ms after the last ones."""
+        self.now_ms += 100
+        add(self.now_ms - NOON_MS, id)
+        self._journal.append(self.events.events)
+        self.events.events.clear()
+
+    def kill(self, words: list[str], poll: Poll) -> None:
+        self.record(self.events.killed, int(words[1]))
+        poll()
+        self.now_ms += 1_000
+
+    def run_command(
+        self, words: list[str], cluster: str, is_over: object, poll: Poll
+    ) -> UsageError | None:
+        self.lines.append(" ".join(words))
+        return self.act(words, poll)
+
+    def run(self, *steps: ScenarioStep) -> StepRunner:
+        """Run the steps until each has run, or until the test sets `ended_ms`."""
+        runner = StepRunner(
+            scenario=Scenario(steps=list(steps)),
+            cluster="scripted",
+            topic="checked",
+            seed=1,
+            on_step=lambda at_ms, *texts: self.notes.append((at_ms - NOON_MS, *texts)),
+            is_writing=lambda: True,
+        )
+        deadline_s = clock.monotonic() + 10
+
+        def is_over() -> bool:
+            assert clock.monotonic() < deadline_s, "the steps do not finish"
+            return self.ended_ms is not None or not runner.steps_never_run()
+
+        runner.run(is_over)
+        return runner
+
+
+@pytest.fixture
+def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ScriptedCluster]:
+    (tmp_path / "logs").mkdir()
+    with closing(Journal(tmp_path / "logs", 1)) as journal:
+        cluster = ScriptedCluster(journal)
+        stand_ins = {
+            "POLL_S": 0.001,
+            "wall_ms": lambda: cluster.now_ms,
+            "cluster_directory": lambda name: tmp_path,
+            "ProcessConnections": SimpleNamespace(for_cluster=lambda name: cluster),
+            "_run_command": cluster.run_command,
+        }
+        for name, stand_in in stand_ins.items():
+            monkeypatch.setattr(steps_module, name, stand_in)
+        yield cluster
+
+
+def step(*commands: str) -> ScenarioStep:
+    return ScenarioStep(run=list(commands), at="0s")
+
+
+# --- progress
+
+
+@pytest.mark.parametrize("failure", [None, TimedOut("it has not recovered")])
+def test_a_fault_is_reported_while_its_command_runs_and_again_only_if_that_fails(
+    failure: UsageError | None, cluster: ScriptedCluster
+) -> None:
+    struck = (200, "kill-broker 2", "")
+
+    def kill_and_wait(words: list[str], poll: Poll) -> UsageError | None:
+        cluster.record(cluster.events.ready, 1)
+        poll()
+        assert cluster.notes == [], "the end of an earlier fault is not the effect"
+        cluster.kill(words, poll)
+        assert cluster.notes == [struck]
+        cluster.kill(words, poll)
+        return failure
+
+    cluster.act = kill_and_wait
+    cluster.run(step("kill-broker 2"))
+    assert cluster.notes == [struck] + [(2_300, "kill-broker 2", "it has not recovered")] * bool(
+        failure
+    )
+
+
+def test_a_command_without_a_fault_is_reported_once_at_its_end(cluster: ScriptedCluster) -> None:
+    cluster.act = lambda words, poll: cluster.record(cluster.events.ready, 1)
+    cluster.run(step("start-broker 1"))
+    cluster.act = lambda words, poll: UsageError("it is refused")
+    cluster.run(step("remove-broker 1"))
+    assert cluster.notes == [(100, "start-broker 1", ""), (100, "remove-broker 1", "it is refused")]
