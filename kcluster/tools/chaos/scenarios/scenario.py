@@ -40,6 +40,7 @@ ROLES: Final = {
     "follower": "another broker that has an in-sync replica of it",
     "others": "all running brokers that the command has not named yet, with commas",
     "random": "any running broker",
+    "each": "each broker in turn: the commands of the step run once for every broker",
     "topic": "the topic of the checked load",
 }
 """The placeholders that a command may have in braces. `{leader orders-0}` and `{follower orders-0}`
@@ -51,6 +52,8 @@ LOAD_IS_WRITING: Final = "the load is writing"
 earlier could not lose anything."""
 
 STEPS_MAX: Final = 1_000
+
+DEFAULT_DURATION: Final = "30s"
 
 _ROLE: Final = re.compile(r"\{\s*([^\s{}]*)\s*([^{}]*?)\s*\}")
 _TIMES: Final = ("at", "every", "after", "when")
@@ -94,16 +97,26 @@ class ScenarioStep(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def commands(self) -> list[str]:
         return [self.run] if isinstance(self.run, str) else self.run
 
+    @property
+    def is_for_each_broker(self) -> bool:
+        return any(role == "each" for text in self.commands for role, _ in _ROLE.findall(text))
+
 
 class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     steps: list[ScenarioStep]
     about: str = ""
-    duration: str = "30s"
-    """How long the scenario runs if the command line gives no duration."""
+    duration: str | None = None
+    """How long the scenario runs if the command line gives no duration. The default is
+    `DEFAULT_DURATION`. With {each}, the time depends on the cluster, so the value stays None, and
+    the scenario runs until its steps have finished."""
     config: dict[str, str | int | float | bool] = {}
     """Settings of the brokers, if a cluster is started for it. By default, `min.insync.replicas` is
     2."""
     load: LoadOptions = LoadOptions()
+
+    def __post_init__(self) -> None:
+        if self.duration is None and not any(step.is_for_each_broker for step in self.steps):
+            msgspec.structs.force_setattr(self, "duration", DEFAULT_DURATION)
 
 
 def builtin_scenarios() -> dict[str, Scenario]:
@@ -153,7 +166,8 @@ def _validate_scenario(scenario: Scenario) -> None:
     """Raise ValueError or UsageError for a mistake that the types of the fields do not exclude."""
     if not 0 < len(scenario.steps) <= STEPS_MAX:
         raise ValueError(f"it needs between 1 and {STEPS_MAX:,} steps")
-    parse_duration_ms(scenario.duration)
+    if scenario.duration is not None:
+        parse_duration_ms(scenario.duration)
     if math.isinf(scenario.load.rate):
         raise ValueError("the rate of the load must be finite; 0 means no limit")
     if scenario.load.share and (scenario.load.group is not None or scenario.load.readers < 1):
@@ -193,18 +207,21 @@ def pick_duration_ms(text: str, random: Random) -> int:
 
 
 def resolve_placeholders(
-    command: str, snapshot: ClusterSnapshot, topic: str, random: Random
+    command: str, snapshot: ClusterSnapshot, topic: str, random: Random, each: int | None = None
 ) -> list[str]:
-    """Split a command into words, and replace roles such as {leader} with broker ids.
+    """Split a command into words, and replace roles such as {leader} with broker ids. `each` is
+    the broker whose turn it is in a step with {each}.
 
     Raises UsageError when a role has no broker now, and NotFound when its partition does not exist.
     """
-    named_brokers: set[int] = set()
+    named_brokers = set() if each is None else {each}
 
     def resolve_role(match: re.Match[str]) -> str:
         role, partition = match.groups()
         if role == "topic":
             return topic
+        if role == "each":
+            return str(each)
         if role in ("leader", "follower"):
             of = partition or f"{topic}-0"
             if (status := _find_partition(of, snapshot)) is None:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import math
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from random import Random
 from typing import Final
 
@@ -17,7 +18,14 @@ from kcluster.basics.command_hints import variables_for_cluster
 from kcluster.basics.interpreter import child_environment, python_command
 from kcluster.cluster.operations.repair import repair
 from kcluster.cluster.process_connections import ProcessConnections
-from kcluster.errors import EXIT_CHECK_FAILED, InvalidInput, NotFound, NotRunning, UsageError
+from kcluster.errors import (
+    EXIT_CHECK_FAILED,
+    EXIT_UNHEALTHY,
+    InvalidInput,
+    NotFound,
+    NotRunning,
+    UsageError,
+)
 from kcluster.observe.event_traces import Died, is_kind, trace_of
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.datadir.journal_follower import JournalFollower
@@ -49,6 +57,9 @@ first step begins early."""
 
 END_S: Final = 30.0
 """How long a command may go on when the scenario is over."""
+
+STATE_WAIT_S: Final = 30.0
+"""How long a run that ends with its steps waits for the state of the next step."""
 
 FAULT_TYPES: Final = LASTING_TYPES | {"clock"}
 """The types of the events that show the effect of a command. Decoding the many events of partitions
@@ -83,10 +94,21 @@ def find_command_error(scenario: Scenario) -> UsageError | None:
     return _step_error(completed.stdout, completed.returncode)
 
 
+def _asks_for_check(words: list[str]) -> bool:
+    return any(word.partition("=")[0] in CHECK_OPTIONS for word in words)
+
+
+def _is_verdict_about_topics(words: list[str], failure: UsageError) -> bool:
+    """Return whether the exit code of a kill is only the verdict that `kill-broker` gives unasked,
+    as with --wait recovered. The run examines the same topics itself."""
+    is_verdict = failure.exit_code in (EXIT_UNHEALTHY, EXIT_CHECK_FAILED)
+    return words[0] == "kill-broker" and is_verdict and not _asks_for_check(words)
+
+
 def _lacks_result_of_check(words: list[str], failure: UsageError, before: ClusterSnapshot) -> bool:
     """Return whether a failed command has left its check without a result. There was nothing to
     check if its arguments were refused, or if the cluster or the named broker was down already."""
-    if not any(word.partition("=")[0] in CHECK_OPTIONS for word in words):
+    if not _asks_for_check(words):
         return False
     named = set(itertools.takewhile(str.isdigit, words[1:]))
     is_down = any(str(broker.id) in named and broker.pid is None for broker in before.brokers)
@@ -99,6 +121,10 @@ def _step_error(stdout: bytes, exit_code: int) -> UsageError | None:
     if stdout:
         return _REFUSED.decode(stdout).to_error()
     return UsageError(f"exit code {exit_code}") if exit_code else None
+
+
+def _broker_ids(state: ClusterSnapshot) -> list[int]:
+    return sorted(broker.id for broker in state.brokers)
 
 
 def _run_command(
@@ -137,6 +163,16 @@ class PendingStep(msgspec.Struct):
     """The brokers that the step has killed silently. The step is repeated only when these brokers
     are fenced."""
     has_run: bool = False
+
+
+class _BrokerRound(msgspec.Struct):
+    """How far a step with {each} has come."""
+
+    done_ms: dict[int, float] = {}
+    """For each broker, when the last of its commands took effect, by the wall clock. The time is
+    infinite until they have all succeeded."""
+    problem: str = ""
+    """The error at which the step has stopped."""
 
 
 class _CommandEffect:
@@ -183,17 +219,31 @@ class StepRunner:
         seed: int,
         on_step: Callable[[int, str, str], None],
         is_writing: Callable[[], bool],
+        ended_ms: Callable[[], int | None] = lambda: None,
     ) -> None:
-        """Prepare to run the steps of a scenario. `on_step` is called as soon as a command has taken
-        effect, with the wall clock time of that in ms, its text, and why it failed (or ""). It is
-        called again only if the command fails later.
-        `is_writing` says whether a record of the load was acknowledged."""
+        """Prepare to run the steps of a scenario.
+
+        `on_step` is called as soon as a command has taken effect, with the wall clock time of that
+        in ms, its text, and why it failed (or ""). It is called again only if the command fails
+        later. `is_writing` says whether a record of the load was acknowledged. `ended_ms` returns
+        when the run ended, by the wall clock, or None while it goes on."""
         self._cluster = cluster
         self._topic = topic
         self._random = Random(seed)
         self._note = on_step
         self._is_writing = is_writing
+        self._ended_ms = ended_ms
         self._begun = 0.0
+        self._advanced_s = 0.0
+        """When a step last ended its first run, as a time since the beginning."""
+        self.finished_ms = math.inf
+        """When each step had run once, by the wall clock. A step whose state has not come within
+        `STATE_WAIT_S` is not waited for."""
+        self._rounds = {
+            place: _BrokerRound()
+            for place, step in enumerate(scenario.steps)
+            if step.is_for_each_broker
+        }
         self._due = [PendingStep(step, self._first_run_s(step)) for step in scenario.steps]
         self._connections = ProcessConnections.for_cluster(cluster)
         self._errors: dict[str, UsageError] = {}
@@ -216,15 +266,48 @@ class StepRunner:
             now_s = time.monotonic() - self._begun
             is_under_way = self._is_writing() or now_s > 1
             poll_s = POLL_S if is_under_way else FIRST_POLL_S
-            due = next((step for step in self._due if self._is_due(step, now_s)), None)
-            if due is None:
+            if self._is_finished(now_s):
+                self.finished_ms = min(self.finished_ms, wall_ms())
+            place = next((i for i, due in enumerate(self._due) if self._is_due(due, now_s)), None)
+            if place is None:
                 time.sleep(poll_s)
                 continue
+            due = self._due[place]
+            is_first_run = not due.has_run
+            if place in self._rounds:
+                self._run_for_each_broker(due, self._rounds[place], is_over)
+            else:
+                for text in due.step.commands:
+                    if not is_over():
+                        self._run_step_command(due, text, is_over)
+            if is_first_run:
+                self._advanced_s = time.monotonic() - self._begun
+            self._schedule_next(place)
+
+    def _is_finished(self, now_s: float) -> bool:
+        waiting = [due for due in self._due if not due.has_run]
+        if any(due.at_s is not None for due in waiting):
+            return False
+        return not waiting or now_s > self._advanced_s + STATE_WAIT_S
+
+    def _run_for_each_broker(
+        self, due: PendingStep, progress: _BrokerRound, is_over: Callable[[], bool]
+    ) -> None:
+        """Run the commands of a step for one broker after the other. A failure ends the round,
+        because the next fault would meet a cluster that may not have recovered."""
+        ids = _broker_ids(self._cluster_state())
+        progress.done_ms = {id: progress.done_ms.get(id, math.inf) for id in ids}
+        for id in ids:
+            effects_ms = []
             for text in due.step.commands:
-                if not is_over():
-                    due.has_run = True
-                    due.killed |= self._run_step_command(text, is_over)
-            self._schedule_next(due)
+                if is_over():
+                    return
+                effect_ms = self._run_step_command(due, text, is_over, each=id)
+                if effect_ms is None:
+                    progress.problem = self._errors.pop(text).what
+                    return
+                effects_ms.append(effect_ms)
+            progress.done_ms[id] = min(progress.done_ms[id], max(effects_ms))
 
     def _is_due(self, due: PendingStep, now_s: float) -> bool:
         if due.killed:
@@ -240,9 +323,9 @@ class StepRunner:
         condition = due.step.when
         return bool(condition) and is_condition_met(condition, self._cluster_state(), self._topic)
 
-    def _schedule_next(self, due: PendingStep) -> None:
+    def _schedule_next(self, place: int) -> None:
         now_s = time.monotonic() - self._begun
-        place = self._due.index(due)
+        due = self._due[place]
         if place + 1 < len(self._due):
             following = self._due[place + 1]
             if following.step.after and following.at_s is None:
@@ -255,16 +338,18 @@ class StepRunner:
     def _cluster_state(self) -> ClusterSnapshot:
         return self._connections.snapshot()
 
-    def _run_step_command(self, text: str, is_over: Callable[[], bool]) -> set[int]:
-        """Run one command of a step. Returns the brokers that have exited meanwhile without the
-        cluster being told."""
+    def _run_step_command(
+        self, due: PendingStep, text: str, is_over: Callable[[], bool], each: int | None = None
+    ) -> int | None:
+        """Run one command of a step. Return when it took effect, or None if it has failed."""
+        due.has_run = True
         try:
             state = self._cluster_state()
-            words = resolve_placeholders(text, state, self._topic, self._random)
+            words = resolve_placeholders(text, state, self._topic, self._random, each)
         except UsageError as error:
             self._errors[text] = error
             self._note(wall_ms(), text, error.what)
-            return set()
+            return None
         line = " ".join(words)
         with contextlib.closing(_CommandEffect(self._cluster)) as effect:
 
@@ -277,7 +362,10 @@ class StepRunner:
             failure = _run_command(words, self._cluster, is_over, report_fault)
             is_reported = effect.fault_ms is not None
             effect.read_journal()
-        if failure is not None and failure.exit_code == EXIT_CHECK_FAILED:
+        due.killed |= effect.silently_dead_brokers()
+        if failure and effect.fault_ms is not None and _is_verdict_about_topics(words, failure):
+            failure = None
+        elif failure and failure.exit_code == EXIT_CHECK_FAILED:
             self.failed_checks.add(f"{line}: its check has not passed")
             failure = None  # The command has done its work.
         if not is_reported:
@@ -288,11 +376,11 @@ class StepRunner:
             self._errors[text] = failure
             if _lacks_result_of_check(words, failure, state):
                 self.failed_checks.add(f"{line}: its check has no result: {failure.what}")
-        else:
-            self._succeeded.add(text)
-            if missing_fault_target(words, state):
-                self._without_target[text] = words
-        return effect.silently_dead_brokers()
+            return None
+        self._succeeded.add(text)
+        if missing_fault_target(words, state):
+            self._without_target[text] = words
+        return effect.time_ms()
 
     def steps_never_run(self) -> list[int]:
         """Return the numbers of the steps whose time or state has not come, counted from 1."""
@@ -303,7 +391,7 @@ class StepRunner:
 
         A command may fail now and then, as when its broker is down already. So only a command that
         never succeeded can count as failed. It counts if the command itself is wrong, or if no
-        other command succeeded.
+        other command succeeded. A step with {each} has to succeed for every broker.
         """
         problems = [
             f"{text}: {error.what}"
@@ -312,6 +400,7 @@ class StepRunner:
             and (isinstance(error, NotFound | InvalidInput) or not self._succeeded)
         ]
         state = self._cluster_state()
+        problems += self._unfinished_rounds(state)
         for text, words in self._without_target.items():
             if missing := missing_fault_target(words, state):
                 problems.append(f"{text}: there is no {missing}")
@@ -319,6 +408,18 @@ class StepRunner:
             if missing := missing_condition_target(when, state, self._topic):
                 problems.append(f"when {when}: there is no {missing}")
         return problems
+
+    def _unfinished_rounds(self, state: ClusterSnapshot) -> Iterator[str]:
+        """Yield a message for each step with {each} that has left out brokers. A command that took
+        effect after the end of the run does not count."""
+        ended_ms = self._ended_ms() or wall_ms()
+        for place, progress in self._rounds.items():
+            done_ms = progress.done_ms or dict.fromkeys(_broker_ids(state), math.inf)
+            if left := [str(id) for id, at_ms in done_ms.items() if at_ms > ended_ms]:
+                commands = ", ".join(self._due[place].step.commands)
+                brokers = f"{'brokers' if len(left) > 1 else 'broker'} {', '.join(left)}"
+                why = progress.problem or "the run ended too early"
+                yield f"{commands}: it was not completed for {brokers} ({why})"
 
     def repair_cluster(self) -> None:
         """End all faults, and start all processes that are down."""
