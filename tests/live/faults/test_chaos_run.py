@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import shlex
 import sys
@@ -57,6 +58,24 @@ def test_a_program_runs_while_a_scenario_breaks_its_cluster(
     assert "all replicas are equal" in note
     assert report["program_exit_code"] == 3
     assert report["program_warnings"] == [] and "kcluster test-app" in report["scope"]
+
+
+@pytest.mark.extended
+def test_kill_each_lasts_until_its_last_broker_has_recovered(live_home: object) -> None:
+    result = kcluster("chaos", "run", "kill-each", "-n", "4", "-o", "json")
+    assert result.returncode == 0, result.stdout + result.stderr
+    report = json.loads(result.stdout)
+    kills = report["course"]["faults"]
+    assert [kill["target"] for kill in kills] == ["1", "2", "3", "4"]
+    assert all(first["end_ms"] <= second["begin_ms"] for first, second in itertools.pairwise(kills))
+    assert 0 <= report["load"]["seconds"] * 1000 - kills[-1]["end_ms"] < 10_000
+
+
+@pytest.mark.extended
+def test_kill_each_is_incomplete_if_its_program_ends_too_early(live_home: object) -> None:
+    result = kcluster("chaos", "run", "kill-each", "--min-faults", "0", "--", "true")
+    assert result.returncode == 10, result.stdout + result.stderr
+    assert "2, 3 (the run ended too early)" in result.stdout
 
 
 WRITES_UNTIL_ELECTION = """

@@ -94,8 +94,10 @@ def run_scenario(
     `kcluster chaos report`. Raises UsageError when the run cannot begin."""
     scenario = load_valid_scenario(options.scenario)
     duration_ms: float | None = options.duration_ms
+    ends_with_steps = duration_ms is None and not options.program and scenario.duration is None
     if duration_ms is None:
-        duration_ms = math.inf if options.program else parse_duration_ms(scenario.duration)
+        own_duration = None if options.program else scenario.duration
+        duration_ms = math.inf if own_duration is None else parse_duration_ms(own_duration)
     with contextlib.ExitStack() as stack:
         cluster = stack.enter_context(_open_cluster(options, scenario, on_progress))
         load = CheckedLoad(_make_load_plan(options, scenario), cluster.name, options.command)
@@ -119,6 +121,7 @@ def run_scenario(
             seed=options.seed,
             on_step=on_step,
             is_writing=has_first_ack,
+            ended_ms=lambda: end.at_ms,
         )
         stack.callback(steps.close)
         program = watch = None
@@ -141,6 +144,8 @@ def run_scenario(
         ends_s = time.monotonic() + duration_ms / 1000
 
         def should_end_run() -> bool:
+            if ends_with_steps and end.seen_ms >= steps.finished_ms:
+                return True
             has_exited = program is not None and program.poll() is not None
             return has_exited or interrupted.is_set() or time.monotonic() >= ends_s
 
