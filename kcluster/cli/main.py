@@ -175,6 +175,17 @@ def _command_name(arguments: list[str]) -> str:
     return next((word for word in arguments if not word.startswith("-")), "")
 
 
+def _begins_run(arguments: list[str], flags: set[str]) -> bool:
+    """Whether a command line that has not been parsed yet asks for a verdict."""
+    match arguments:
+        case ["chaos", "run", *_] | ["load", *_]:
+            return True
+        case ["kill-broker", *words] if "--dry-run" not in flags:
+            waits = any(word.endswith("recovered") for word in words)
+            return waits or not {"--check", "--times", "--max-outage"}.isdisjoint(flags)
+    return False
+
+
 def _with_debug_first(parts: list[Part]) -> list[str] | None:
     """Return the line with the option --debug at its front, or None if it has no such option."""
     from kcluster.cli.framework.line_parts import words_of
@@ -222,7 +233,7 @@ def _run_command(command: str, arguments: list[str], root_cache: dict[str, Any])
     remember_command_line(line_parts.searchable_words(meant_parts))
     flags = line_parts.flags_of(parts)
     is_help = not line_parts.HELP_FLAGS.isdisjoint(flags)
-    if arguments[:2] == ["chaos", "run"] and not is_help:
+    if _begins_run(arguments, flags) and not is_help:
         from kcluster.tools.chaos.reports import last_verdict
 
         last_verdict.discard_report(None)  # The options may be refused before the command runs.

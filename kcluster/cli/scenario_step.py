@@ -19,6 +19,7 @@ from typing import Any, Final
 
 from kcluster.cli import main
 from kcluster.cli.framework import output
+from kcluster.tools.chaos.reports import last_verdict
 
 NEED_A_CLUSTER: Final = frozenset(
     {
@@ -58,6 +59,7 @@ def run_step(words: list[str]) -> None:
     to_scenario = os.dup(1)
     os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
     output.be_quiet_if(is_wanted=True)  # Nobody reads the notes, and some of them take time.
+    last_verdict.run_as_step()
     code, place = _check_commands() if words == ["--check"] else (main.run(words), "")
     if code:
         import msgspec

@@ -11,21 +11,22 @@ slow down the test. The worker also repairs the cluster when the program is kill
 from __future__ import annotations
 
 import random
-import shlex
 import threading
 from functools import partial
-from typing import Any, Final, Self
+from typing import TYPE_CHECKING, Any, Final, Self
 
 import msgspec
 
 from kcluster.basics.quantities import parse_duration_ms
-from kcluster.basics.wording import pluralize
 from kcluster.client.ending import is_success
-from kcluster.errors import CheckFailed, InvalidInput, KclusterError, NotRunning, Unhealthy
+from kcluster.errors import InvalidInput, KclusterError, NotRunning, Unhealthy, UsageError
 from kcluster.supervisor_client.cluster_file import lock_holder_pid
 from kcluster.supervisor_client.find import recorded_cluster
 
-RUNNER: Final = "kcluster.tools.chaos.scenarios.run.run_scenario_to_json"
+if TYPE_CHECKING:
+    from kcluster.tools.chaos.reports.run_report import RunReport
+
+RUNNER: Final = "kcluster.tools.chaos.scenarios.run.run_scenario"
 """The function that the worker calls. This process never imports it."""
 
 
@@ -49,7 +50,8 @@ class ScenarioOptions(msgspec.Struct, frozen=True, kw_only=True):
     max_outage_ms: int | None = None
     acks: int = -1
     command: str = ""
-    """The command line that repeats the run, for the report."""
+    """The command line or the call that repeats the run, for the report."""
+    shareable_command: str = ""
 
 
 class RunGoesOn(msgspec.Struct, frozen=True):
@@ -69,8 +71,9 @@ class Chaos:
     """A running chaos scenario, as `Cluster.chaos` returns it.
 
     The end of a `with` or `async with` block ends the scenario as `end` does, and raises what
-    `wait` raises, unless the block has an exception of its own. The verdict covers the records of
-    the scenario's own load, and the acknowledged records that the cluster has lost in any topic.
+    `wait` raises, unless the block has an exception of its own. The verdict is then `failed`, or a
+    worse one. It covers the acknowledged records that the cluster has lost in any topic, and the
+    records of the scenario's own load.
 
     That load writes to the topic `kcluster-chaos`, which has `min.insync.replicas=2` on three
     brokers. The program's topics have Kafka's default of 1, unless it sets another value. One
@@ -94,14 +97,13 @@ class Chaos:
         if min_faults < 0:
             raise InvalidInput(f"min_faults is {min_faults}", "it has to be 0 or more")
         seed = random_seed() if seed is None else seed
-        words = ["kcluster", "chaos", "run", "--cluster", cluster]
+        arguments = [repr(str(scenario)), f"seed={seed}"]
         if duration is not None:
-            words += ["--duration", f"{duration}s"]
-        words += ["--seed", str(seed)]
+            arguments.append(f"duration={duration}")
         if min_faults != 1:
-            words += ["--min-faults", str(min_faults)]
+            arguments.append(f"min_faults={min_faults}")
         if max_outage is not None:
-            words += ["--max-outage", f"{max_outage}s"]
+            arguments.append(f"max_outage={max_outage}")
         options = ScenarioOptions(
             scenario=str(scenario),  # it may be a Path
             seed=seed,
@@ -109,10 +111,11 @@ class Chaos:
             duration_ms=None if duration is None else parse_duration_ms(f"{duration}s"),
             min_faults=min_faults,
             max_outage_ms=None if max_outage is None else parse_duration_ms(f"{max_outage}s"),
-            command=shlex.join([*words, str(scenario)]),
+            command=f"cluster.chaos({', '.join(arguments)})",
         )
         self.report = {}
-        self._sentence = ""
+        self._result: RunReport | None = None
+        self._cluster = cluster
         self._command = options.command
         self._directory, _ = recorded_cluster(cluster)
         if lock_holder_pid(self._directory) is None:
@@ -121,7 +124,7 @@ class Chaos:
             ).suggesting_start()
         self._counted = RunGoesOn(begun_ms=0, until_ms=-1)
         self._error: KclusterError | None = None
-        self._worker = Worker[tuple[dict[str, Any], str]](
+        self._worker = Worker["RunReport"](
             "scenario", RUNNER, options, partial(lock_holder_pid, self._directory)
         )
         self._has_begun = threading.Event()
@@ -138,11 +141,17 @@ class Chaos:
 
     def _receive_worker_report(self) -> None:
         try:
-            self.report, self._sentence = self._worker.wait_for_result(self._on_progress)
+            self._keep_result(self._worker.wait_for_result(self._on_progress))
         except KclusterError as error:
             self._error = error
         finally:
             self._has_begun.set()
+
+    def _keep_result(self, result: RunReport) -> None:
+        from kcluster.tools.chaos.reports.json_fields import as_json  # noqa: PLC0415 - only at the end of a scenario
+
+        self._result = result
+        self.report = msgspec.to_builtins(as_json(result))
 
     def _on_progress(self, progress: object) -> None:
         """Any progress of the worker says that the scenario has begun."""
@@ -174,29 +183,25 @@ class Chaos:
         fewer than `min_faults` faults were triggered, a step names something that does not exist,
         or all steps failed. It raises UsageError if the scenario could not run.
         """
-        report = self._await_report()
-        if report["verdict"] in ("violated", "lost", "outage"):
-            raise CheckFailed(self._sentence, "", "kcluster chaos report -o wide")
-        if report["failed_steps"] and report["verdict"] == "incomplete":
-            raise Unhealthy("steps of the scenario failed", "\n".join(report["failed_steps"]))
-        struck = report["faults_struck"]
-        min_faults = report["min_faults"]
-        if struck < min_faults and report["verdict"] in ("untested", "incomplete"):
-            raise Unhealthy(
-                f"{pluralize(struck, 'fault')} triggered during the scenario,"
-                f" but min_faults is {min_faults}",
-                "the scenario ended too early, or its steps failed",
-                f"keep the program working while chaos.faults_struck < {min_faults}",
-            )
-        if report["verdict"] != "ok":
-            raise Unhealthy(self._sentence, "\n".join(report["notes"]), "kcluster chaos report")
-        return report
+        from kcluster.tools.chaos.reports.run_texts import compose_report  # noqa: PLC0415 - as above
 
-    def _await_report(self) -> dict[str, Any]:
+        result = self._await_result()
+        parts = compose_report(result)
+        if parts.verdict.name == "ok":
+            return self.report
+        why = "\n".join(line.text for line in (*parts.summary, *parts.details) if line.mark)
+        if parts.verdict.name == "untested":
+            hint = f"keep the program working while chaos.faults_struck < {result.min_faults}"
+            raise Unhealthy(parts.headline.text, why, hint)
+        error_class = UsageError.kind_of(parts.verdict.exit_code)
+        raise error_class(parts.headline.text, why, "kcluster chaos report -o wide")
+
+    def _await_result(self) -> RunReport:
         self._thread.join()
         if self._error is not None:
             raise self._error
-        return self.report
+        assert self._result is not None
+        return self._result
 
     def end(self) -> dict[str, Any]:
         """End the scenario now, repair the cluster, and return the report as `wait` does."""
@@ -217,7 +222,20 @@ class Chaos:
             self.end()
         else:  # The error of the block is the reason for too few faults, and must not be hidden.
             self._stop()
-            self._await_report()
+            self._record_failure(self._await_result(), error)
+
+    def _record_failure(self, result: RunReport, error: BaseException | None) -> None:
+        """Let the verdict say that the block has failed, as a program of `chaos run` can."""
+        from kcluster.tools.chaos.reports import last_verdict, run_report  # noqa: PLC0415 - as above
+
+        if isinstance(error, KeyboardInterrupt):
+            result = msgspec.structs.replace(result, is_interrupted=True)
+        else:
+            text = f"the with block raised {type(error).__name__}"
+            failure = run_report.RunFailure(text, UsageError.exit_code)
+            result = msgspec.structs.replace(result, failure=failure)
+        self._keep_result(result)
+        last_verdict.save_report(result, self._cluster)
 
     async def __aenter__(self) -> Self:
         return self

@@ -121,8 +121,9 @@ class Cluster:
     Several threads can use it at the same time, and forked child processes, which cannot end it.
 
     Methods that take processes accept brokers, or a role: `leader_of`, `follower_of` (one follower)
-    or `followers_of` a partition such as "orders-0", `coordinator_of` a consumer group, or
-    `controller=True`. Only running brokers count as followers, except in `start` and `resume`.
+    or `followers_of` a partition such as "orders-0", `coordinator_of` a consumer group, the name of
+    a `rack`, or `controller=True`. Only running brokers count as followers, except in `start` and
+    `resume`.
 
     `start` and `resume` return the ids of all their processes, and the other methods the id of the
     first one. The id of the coordinator is 0, or -2 if a broker has the id 0.
@@ -514,14 +515,16 @@ class Cluster:
         """End processes with SIGKILL, and return the id of the first. They stay down until `start`.
 
         The options are those of `kcluster kill-broker`: `random` with its `seed`, `signal`,
-        `silent`, `power_loss`, `pause_followers`, `restart_after`, `wait` and `timeout`. With
-        `silent`, and always with `like_kafka`, a broker leads its partitions until its session has
-        ended. `start`, `records`, `wait_for_leader`, `wait_for_isr` and `wait_for_group` then add
-        the rest of the session to their default timeouts.
+        `silent`, `power_loss`, `wipe`, `pause_followers`, `restart_after`, `wait` and `timeout`.
+        With `silent`, and always with `like_kafka`, a broker leads its partitions until its session
+        has ended. `start`, `records`, `wait_for_leader`, `wait_for_isr` and `wait_for_group` then
+        add the rest of the session to their default timeouts.
 
         If the new leaders lack acknowledged records, a warning is logged, and nothing is raised. To
         find that out after writes with `acks=1`, the method waits up to 1 s for these leaders."""
-        result = process_control.failover(self._local, broker, more, options, needs_count=False)
+        result = process_control.failover(
+            self._local, broker, more, options, self._caller, needs_count=False
+        )
         return result.ids[0]
 
     @checks_arguments
@@ -531,7 +534,9 @@ class Cluster:
         """Kill processes as `kill` does, and return the steps of the failover, as in
         `failover(leader_of="orders-0", wait="elected").steps`, and the number of lost records. For
         that number, it waits up to 1 s for the new leaders."""
-        return process_control.failover(self._local, broker, more, options, needs_count=True)
+        return process_control.failover(
+            self._local, broker, more, options, self._caller, needs_count=True
+        )
 
     @checks_arguments
     def pause(
@@ -659,10 +664,10 @@ class Cluster:
 
         Returns at once, or raises UsageError if the scenario cannot begin. Its end raises
         CheckFailed if a topic has lost acknowledged records, or an outage in the report is longer
-        than `max_outage` seconds; failing requests are no such outage. It
-        raises Unhealthy if fewer than `min_faults` faults were triggered; `report` has the verdict
-        anyway. `repair` and `reset` end the scenario. If the program exits
-        first, the process of the scenario repairs the cluster and exits."""
+        than `max_outage` seconds. It raises Unhealthy if the check is incomplete, or fewer than
+        `min_faults` faults were triggered; `report` has the verdict anyway. Each command that
+        breaks something counts as one fault. `repair` and `reset` end the scenario. If the program
+        exits first, the process of the scenario repairs the cluster and exits."""
         scenario_run = Chaos(self.name, str(scenario), duration, seed, min_faults, max_outage)
         self._scenarios += (scenario_run,)
         return scenario_run

@@ -19,13 +19,14 @@ from kcluster.cluster.local_connection import LocalConnection
 from kcluster.cluster.operations import kill
 from kcluster.cluster.operations.loss_watch import LossWatch
 from kcluster.cluster.process_lookup import RoleSelector
-from kcluster.cluster.process_selector import ProcessSelector
+from kcluster.cluster.process_selector import ALIVE, ProcessSelector
 from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.cluster.user_warnings import warn_caller
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.errors import ArgumentError, InvalidInput, TimedOut
 from kcluster.observe.failover_steps import FailoverStep
 from kcluster.observe.loss_texts import summarize_losses
+from kcluster.supervisor_client.deletion import Caller, DeletionPermit, permit_deletion
 from kcluster.supervisor_client.process_commands import ProcessCommand
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.losses import LedgerReport
@@ -40,6 +41,7 @@ class KillOptions(RoleSelector, total=False):
     signal: str
     silent: bool
     power_loss: bool
+    wipe: bool
     pause_followers: bool
     restart_after: float | None
     wait: str
@@ -79,12 +81,14 @@ def failover(
     broker: Brokers | None,
     more: Sequence[BrokerLike],
     options: KillOptions,
+    caller: Caller,
     *,
     needs_count: bool,
 ) -> FailoverResult:
     """Kill the processes that the arguments of `Cluster.failover` name, and return the steps.
     Without `needs_count`, the result may lack `lost`, and comes sooner."""
-    plan = _plan_kill(connection, broker, more, options)
+    permit = permit_deletion(connection.directory, "wipe", caller) if options.get("wipe") else None
+    plan = _plan_kill(connection, broker, more, options, permit)
     loss_watch = LossWatch(connection.of_thread)
     result = kill.execute_plan(connection.of_thread, connection.read_cluster_file(), plan)
     found = loss_watch.find_new_after_failover(waits_only_for_acks_1=not needs_count)
@@ -114,6 +118,7 @@ def _plan_kill(
     broker: Brokers | None,
     more: Sequence[BrokerLike],
     options: KillOptions,
+    wipe_permit: DeletionPermit | None,
 ) -> kill.KillPlan:
     role: Any = {name: value for name, value in options.items() if name not in _NO_ROLES}
     is_random = options.get("random")
@@ -138,6 +143,7 @@ def _plan_kill(
             pauses_followers=pauses_followers,
             signal=options.get("signal", "KILL"),
             loses_power=options.get("power_loss", False),
+            wipe_permit=wipe_permit,
             is_silent=options.get("silent", False),
             restart_after_ms=seconds_to_ms("restart_after", options.get("restart_after")),
             until=options.get("wait", "none"),
@@ -175,13 +181,15 @@ def resolve_processes(
     broker: Brokers | None,
     more: Sequence[BrokerLike],
     role: RoleSelector,
-    states: Sequence[ProcessStateName] = ("running",),
+    states: Sequence[ProcessStateName] = (),
 ) -> list[int]:
-    """Return the ids of the processes that the checked arguments of a method name. A follower has
-    to be in one of these states."""
+    """Return the ids of the processes that the checked arguments of a method name. A follower or a
+    broker of a rack has to be in one of these states. By default, a follower has to run, and a
+    broker of a rack may also be paused."""
     process_lookup.require_one_process_selector(broker=broker, **role)
     if broker is None:
         selector = ProcessSelector(**cast("dict[str, Any]", role))
+        states = states or (("running",) if selector.rack is None else ALIVE)
         return [*selector.resolve(connection.of_thread, states), *_bus_addresses(connection, more)]
     ids = _bus_addresses(connection, [*cast("list[int]", broker), *more])
     if not ids:

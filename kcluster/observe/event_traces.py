@@ -55,8 +55,16 @@ class Removed(SupervisorTrace, frozen=True):
     """A broker was removed from the cluster."""
 
 
+class ClusterStarting(SupervisorTrace, frozen=True):
+    """The supervisor begins to start the cluster, also after it has restored a snapshot."""
+
+
+class ClusterStopping(SupervisorTrace, frozen=True):
+    """The supervisor begins to stop the cluster, as `kcluster down` requests."""
+
+
 class Restored(SupervisorTrace, frozen=True):
-    """A snapshot was restored."""
+    """The supervisor kills all processes, and then restores a snapshot."""
 
 
 class RegistryStarted(SupervisorTrace, frozen=True):
@@ -79,6 +87,8 @@ class Signalled(ChaosTrace, frozen=True):
 
     signal: str
     power_loss: bool = False
+    command_id: str = ""
+    """The same in all events of one command. Empty if an earlier release has recorded it."""
 
     @property
     def is_deadly(self) -> bool:
@@ -90,6 +100,8 @@ class Asked(ChaosTrace, frozen=True):
 
     is_repair: bool = False
     """Whether the end of a fault restarts the broker, because its logs have failed."""
+    command_id: str = ""
+    """As in `Signalled`."""
 
 
 class Paused(ChaosTrace, frozen=True):
@@ -99,6 +111,8 @@ class Paused(ChaosTrace, frozen=True):
     """After how long the process is resumed; 0 if the pause has no time limit."""
     is_for_kill: bool = False
     """Whether `kill-broker --pause-followers` has paused it."""
+    command_id: str = ""
+    """As in `Signalled`."""
 
 
 class Resumed(ChaosTrace, frozen=True):
@@ -107,6 +121,10 @@ class Resumed(ChaosTrace, frozen=True):
 
 class PowerLost(ChaosTrace, frozen=True):
     """A power loss was imitated: the unsynced data of a killed process were removed."""
+
+
+class Wiped(ChaosTrace, frozen=True):
+    """The directory of a killed broker was emptied, as `kill-broker --wipe` does."""
 
 
 class LogAtPowerLoss(SupervisorTrace, frozen=True):
@@ -166,6 +184,8 @@ class FaultSet(FaultTrace, frozen=True):
     """Whether a link fault affects only the messages from `processes` to `peers`."""
     fails_writes: bool = False
     """Whether the fault makes the writes of a disk fail."""
+    command_id: str = ""
+    """As in `Signalled`. Empty if the fault is all that its command does."""
 
     @property
     def text(self) -> str:

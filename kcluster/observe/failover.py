@@ -17,6 +17,7 @@ from kcluster.observe.build_status import request_metadata_image
 from kcluster.observe.failover_steps import STAGES, Failover
 from kcluster.observe.timeline.timeline import Timeline
 from kcluster.supervisor_client.control import BusClient, ControlClient
+from kcluster.supervisor_client.deletion import DeletionPermit
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.events import ClusterEvent
@@ -37,13 +38,16 @@ class FailoverRunner:
         follower_client: ControlClient,
         bus: BusClient,
         is_over: Callable[[], bool] = lambda: False,
+        on_kill: Callable[[list[int]], None] = lambda _: None,
     ) -> None:
         """`follower_client` is a second connection to the same supervisor, used for events only.
 
-        `is_over` says whether the caller wants to stop waiting."""
+        `is_over` says whether the caller wants to stop waiting. `on_kill` gets the processes of
+        each kill as soon as they have got the signal."""
         self._control = control
         self._bus = bus
         self._is_over = is_over
+        self._on_kill = on_kill
         self._follower_client = follower_client
         self._timeline = Timeline(INTERVALS_MAX)
 
@@ -55,15 +59,29 @@ class FailoverRunner:
         next(events)
         return events
 
-    def kill_and_follow(self, command: c.Kill, until: str, timeout_ms: int) -> Failover:
+    def _kill(self, command: c.Kill, wipe_permit: DeletionPermit | None) -> c.Done:
+        if wipe_permit is None:
+            done = self._control.run_command(command)
+        else:
+            done = self._control.kill_and_wipe(wipe_permit, command)
+        self._on_kill(command.ids)
+        return done
+
+    def kill_and_follow(
+        self,
+        command: c.Kill,
+        until: str,
+        timeout_ms: int,
+        wipe_permit: DeletionPermit | None = None,
+    ) -> Failover:
         """Kill the processes that `command` names, and return the failover when it reaches the
         stage `until` or times out. With "none" for `until`, do not wait. Raises UsageError when the
-        supervisor refuses the kill."""
+        supervisor refuses the kill. With `wipe_permit`, the brokers' directories are emptied."""
         if until not in STAGES:
-            return Failover(self._control.run_command(command).moments, None)
+            return Failover(self._kill(command, wipe_permit).moments, None)
         stream = self._event_stream  # The events begin before the image is read.
         image = self._read_state()[0]
-        failover = Failover(self._control.run_command(command).moments, image)
+        failover = Failover(self._kill(command, wipe_permit).moments, image)
         self._timeline.followed = list(failover.victims.values())
         deadline = clock.monotonic() + timeout_ms / 1000
         events: list[ClusterEvent] = []

@@ -20,8 +20,6 @@ from kcluster.basics.partitions import (
 )
 from kcluster.basics.wording import (
     duration_text,
-    format_duration,
-    join_truncated,
     join_with_and,
     pluralize,
 )
@@ -60,56 +58,20 @@ SERVICES: Final = {
 
 class ImpactLine(NamedTuple):
     text: str
-    mark: Literal["wrong", "warning", ""]
+    mark: Literal["ok", "wrong", "warning", ""]
     """A line is wrong if it fails the check."""
 
 
-def describe_impact(
-    impact: TopicImpact, *, has_own_topic: bool, is_wide: bool = False
-) -> list[ImpactLine]:
-    """Return the lines of the report, the worst first. `has_own_topic` says that the run has
-    written to a topic, which the report leaves out."""
-    losses = list(describe_losses(impact, is_wide=is_wide))
-    lines = [*losses, *describe_outages(impact, is_wide=is_wide)]
-    other = "other " if has_own_topic else ""
+def describe_impact(impact: TopicImpact, *, is_wide: bool = False) -> list[ImpactLine]:
+    """Return the lines about losses and outages, the worst first, and then their limits."""
+    lines = [*describe_losses(impact, is_wide=is_wide), *describe_outages(impact, is_wide=is_wide)]
     if impact.unknown:
-        text = f"it is unknown whether {other}topics had outages: {impact.unknown}"
+        text = f"it is unknown whether topics had outages: {impact.unknown}"
         return [*lines, ImpactLine(text, "warning")]
-    if not lines:
-        is_long = impact.longest_failover_ms >= SIMILAR_MS
-        time = f", of up to {duration_text(impact.longest_failover_ms)}" if is_long else ""
-        notes = [f"no {other}topic had more than an ordinary failover{time}"]
-    else:
-        notes = ["these times do not include the retries of clients"] if impact.outages else []
+    notes = ["these times do not include the retries of clients"] if impact.outages else []
     if notes := [*notes, *impact.limits]:
         lines.append(ImpactLine("; ".join(notes), ""))
     return lines
-
-
-def impact_sentence(impact: TopicImpact) -> str:
-    """Say why the other topics keep a check from passing; "" if they do not."""
-    losses = [loss for loss in impact.losses if loss.is_of_user]
-    certain = [loss for loss in losses if loss.is_certain]
-    topics = join_truncated(sorted({loss.topic for loss in certain or losses}), NAMES_MAX)
-    limit = f"--max-outage {format_duration(impact.max_outage_ms or 0)}"
-    match impact.verdict:
-        case "lost":
-            return f"{_count_records(certain)} lost in {topics}"
-        case "outage":
-            longest_ms = max(outage.duration_ms for outage in impact.outages)
-            return f"an outage of {duration_text(longest_ms)} exceeded {limit}"
-        case "incomplete" if losses:
-            return f"{topics} may have lost acknowledged records"
-        case "incomplete" if impact.unknown_losses:
-            return "the topics could not be checked for lost records"
-        case "incomplete" if impact.unchecked:
-            topics = join_truncated(sorted({tp.topic for tp in impact.unchecked}), NAMES_MAX)
-            return f"{topics} could not be checked for lost records"
-        case "incomplete" if impact.unknown:
-            return f"the other topics could not be examined: {impact.unknown}"
-        case "incomplete":
-            return f"an outage is not over, so it may still exceed {limit}"
-    return ""
 
 
 def _group[T](items: Iterable[T], key: Callable[[T], Hashable]) -> Iterable[list[T]]:
@@ -161,10 +123,10 @@ def _describe_losses(losses: Sequence[ReportedLoss], *, is_wide: bool) -> str:
     places = [f"{it.tp}, {describe_offsets(it.first_offset, it.last_offset)}" for it in losses]
     if not is_wide and len(places) > NAMES_MAX:
         places[NAMES_MAX:] = [f"{len(places) - NAMES_MAX:,} more with -o wide"]
-    return f"{losses[0].topic} lost {_count_records(losses)} ({'; '.join(places)})"
+    return f"{losses[0].topic} lost {count_records(losses)} ({'; '.join(places)})"
 
 
-def _count_records(losses: Sequence[ReportedLoss]) -> str:
+def count_records(losses: Sequence[ReportedLoss]) -> str:
     is_upper_bound = any(loss.is_upper_bound for loss in losses)
     return count_lost_records(sum(loss.records for loss in losses), is_upper_bound=is_upper_bound)
 

@@ -62,11 +62,13 @@ class PartitionLosses:
     losses: list[Loss] = field(default_factory=list)
     has_records: bool = False
     """Whether the newest leader has acknowledged records."""
+    acknowledged_count: int = 0
 
     def update(self, leaders: Sequence[Leader], faults: KnownFaults, now_ms: int) -> None:
         """Find the losses again. `leaders` are all leaders of the partition, the oldest first."""
         tree = LeadershipTree([leader.row for leader in leaders])
         self.has_records = tree.has_records
+        self.acknowledged_count = tree.acknowledged_count
         known = _by_epoch(loss for loss in self.losses if loss.is_certain)
         losses = [loss for loss in self.losses if not loss.is_certain]
         if tree.may_have_earlier_loss and not losses:

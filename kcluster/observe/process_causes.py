@@ -38,9 +38,15 @@ def exit_cause(down: ProcessInterval | None) -> str:
     silently = ", silently" if end.is_silent else ""
     match down.command and e.trace_of(down.command):
         case e.Signalled(signal, power_loss):
-            return f"{signal} by kill-broker{' --power-loss' if power_loss else ''}{silently}"
+            option = " --power-loss" if power_loss else ""
+            wiped = ", and its directory was wiped" if down.is_wiped else ""
+            return f"{signal} by kill-broker{option}{silently}{wiped}"
         case e.Asked() as request:
             return f"stopped {_describe_stop_request(request)}"
+        case e.ClusterStopping():
+            return "the cluster was stopped"
+        case e.Restored():
+            return "killed to restore a snapshot"
     return (f"{end.how}, {end.reason}" if end.reason else end.how) + silently or UNKNOWN
 
 
@@ -138,9 +144,14 @@ class ProcessCauses:
         if command is None:
             return [first, UNKNOWN]
         earlier = f"{format_elapsed(command, event)} earlier"
-        if isinstance(trace := e.trace_of(command), e.Asked):
-            return [first, f"requested {_describe_stop_request(trace)}, {earlier}"]
-        return [first, f"{convert_event(command, e.Signalled).signal} by kill-broker, {earlier}"]
+        match e.trace_of(command):
+            case e.Asked() as request:
+                return [first, f"requested {_describe_stop_request(request)}, {earlier}"]
+            case e.Signalled(signal):
+                return [first, f"{signal} by kill-broker, {earlier}"]
+            case e.ClusterStopping():
+                return [first, f"the cluster was stopped, {earlier}"]
+        return [first, UNKNOWN]
 
     def silence_causes(self, id: int, other: int, until: ClusterEvent, within_ms: int) -> list[str]:
         """Why the `other` process heard nothing from this one in the `within_ms` before `until`.
@@ -167,10 +178,12 @@ class ProcessCauses:
         registered = self.last_event(id, t.BrokerRegistered, event)
         if registered is None:
             return [f"broker {id} may have lost records", UNKNOWN]
+        down = self._down(id, event)
+        if down is not None and down.is_wiped:
+            return [f"broker {id} registered without its logs", exit_cause(down)]
         if convert_event(registered, t.BrokerRegistered).restart != RestartKind.LOSSY:
             return [f"broker {id} registered with a damaged or missing log"]
         first = f"broker {id} registered after a restart that may have lost records"
-        down = self._down(id, event)
         match down and down.command and e.trace_of(down.command):
             case e.Signalled(power_loss=True):
                 return [first, exit_cause(down)]

@@ -7,7 +7,7 @@ structs are keys of JSON output, so they do not change.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Final, Literal
+from typing import Final
 
 import msgspec
 
@@ -17,7 +17,7 @@ from kcluster.observe.loss_texts import describe_causes
 from kcluster.observe.snapshot import MIN_ISR, UNCLEAN, ClusterSnapshot, PartitionStatus
 from kcluster.observe.timeline.partitions import Condition, OutageState, PartitionOutage
 from kcluster.observe.write_obstacles import Obstacle
-from kcluster.wire.bus.losses import Loss
+from kcluster.wire.bus.losses import Loss, LossCause
 
 TOOL_TOPICS: Final = frozenset({"kcluster-load", "kcluster-chaos"})
 """The topics to which only kcluster's own loads write."""
@@ -78,6 +78,7 @@ class ReportedLoss(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the topic is `load`, and had only records of kcluster's own loads."""
     groups: list[str] = []
     """In `__consumer_offsets`, the groups that may have lost commits."""
+    causes: list[LossCause] = []
 
     @property
     def is_of_user(self) -> bool:
@@ -89,12 +90,21 @@ class ReportedLoss(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TopicImpact(msgspec.Struct, frozen=True, kw_only=True):
-    """What a run has done to the topics that it has not written to."""
+    """What a run has done to the topics of a cluster. It has no losses of the run's own load."""
 
     outages: list[ReportedOutage] = []
     losses: list[ReportedLoss] = []
+    acknowledged: dict[str, int] | None = None
+    """How many records each topic has acknowledged, if any; None if that is unknown."""
     longest_failover_ms: int = 0
     """The longest ordinary failover. These are not among the outages."""
+    failover_ms: dict[str, int] = {}
+    """The longest ordinary failover of each topic that had one."""
+    struck_topics: list[str] = []
+    """The user's topics whose requests an injected fault has affected."""
+    deleted_topics: list[str] = []
+    """The user's topics that have acknowledged records, and were then deleted. Their outages are
+    unknown."""
     unknown: str = ""
     """Why the outages are not known; empty if they are."""
     limits: list[str] = []
@@ -111,24 +121,6 @@ class TopicImpact(msgspec.Struct, frozen=True, kw_only=True):
 
     def is_too_long(self, outage: ReportedOutage) -> bool:
         return self.max_outage_ms is not None and outage.duration_ms > self.max_outage_ms
-
-    @property
-    def has_doubts(self) -> bool:
-        """Whether a topic of the user's may have lost more records than are known."""
-        is_possible = any(loss.is_of_user and not loss.is_certain for loss in self.losses)
-        return is_possible or not self.are_losses_known
-
-    @property
-    def verdict(self) -> Literal["ok", "lost", "outage", "incomplete"]:
-        """The check passes only if all topics of users are known to be whole, and all outages are
-        known to have been short enough."""
-        if any(loss.is_of_user and loss.is_certain for loss in self.losses):
-            return "lost"
-        if any(map(self.is_too_long, self.outages)):
-            return "outage"
-        are_outages_known = not self.unknown and all(outage.is_over for outage in self.outages)
-        is_short_enough = self.max_outage_ms is None or are_outages_known
-        return "ok" if is_short_enough and not self.has_doubts else "incomplete"
 
 
 def is_users_topic(topic: str) -> bool:
@@ -213,4 +205,5 @@ def report_loss(loss: Loss, setting_of: TopicSetting, *, is_left_over: bool) -> 
         # Records with acks=1 were written shortly before their loss, so they are not left over.
         is_left_over=is_left_over and "acks_1" not in loss.causes,
         groups=loss.groups,
+        causes=loss.causes,
     )

@@ -155,24 +155,25 @@ def test_a_scenario_without_a_fault_fails_by_default(cluster: Cluster, tmp_path:
         pass
 
     async def without_fault(same: AsyncCluster) -> None:
-        with pytest.raises(UsageError, match=r"0 faults triggered .* min_faults is 1") as refused:
+        with pytest.raises(UsageError, match=r"no fault was triggered .*faults is 1") as refused:
             async with await same.chaos(str(late)) as chaos:
                 pass
         assert (refused.value.exit_code, chaos.report["verdict"]) == (10, "untested")
 
     with AsyncCluster.of(cluster) as same:
         asyncio.run(without_fault(same))
-    with pytest.raises(KeyError), cluster.chaos(str(late), min_faults=1):
+    with pytest.raises(KeyError), cluster.chaos(str(late), min_faults=1) as chaos:
         raise KeyError
+    assert chaos.report["verdict"] == "failed"
 
 
 @pytest.mark.long
 def test_a_scenario_that_names_an_unknown_broker_raises(cluster: Cluster, tmp_path: Path) -> None:
     wrong = tmp_path / "wrong.toml"
     wrong.write_text('duration = "2s"\n[[steps]]\nat = "0s"\nrun = "kill-broker 9"')
-    with pytest.raises(UsageError, match="steps of the scenario failed") as refused:
+    with pytest.raises(UsageError, match="incomplete") as refused:
         cluster.chaos(str(wrong)).wait()
-    assert refused.value.why.startswith("kill-broker 9: no broker 9")
+    assert "incomplete: kill-broker 9: no broker 9" in refused.value.what
 
 
 @pytest.mark.extended

@@ -31,18 +31,13 @@ def report(
 ) -> None:
     """Show the last verdict again, and the command that repeats the run.
 
-    Each kcluster load, chaos run and kill-broker --check stores its verdict: what was lost,
-    duplicated, reordered or different between replicas, and why. The exit code is 0 whatever the
-    verdict says. After a run that has ended without a verdict, the command fails. The HTML page has
-    a timeline, and needs no other file.
-
-    JUnit XML has a failure if the run exited with code 11, the program failed or too few faults
-    were triggered, and an error if not everything could be checked. In JSON, the verdict is ok,
-    violated (a guarantee does not hold), lost (acknowledged records are missing, as Kafka allows),
-    outage (one was longer than --max-outage), incomplete (not everything could be checked) or
-    untested (fewer faults were triggered than --min-faults).
+    Each kcluster load and chaos run stores its verdict, as does kill-broker with --check, --times,
+    --max-outage or --wait recovered. The exit code is 0 whatever the verdict says. After a run that
+    has ended without a verdict, the command fails. The HTML page has a timeline, and needs no other
+    file.
 
     \b
+    kcluster chaos report -o markdown >> "$GITHUB_STEP_SUMMARY"
     kcluster chaos report -o html > verdict.html
     kcluster chaos report -o junit > verdict.xml
     """
@@ -55,5 +50,5 @@ def report(
         recorded_cluster(cluster)  # an error says which clusters exist
     verdict = last_verdict.load_report(cluster)
     print_verdict(verdict, output_format)
-    if verdict.command and output_format in (VerdictFormat.TABLE, VerdictFormat.WIDE):
+    if verdict.command and output_format.is_text:
         output.print_line(f"to repeat it: {verdict.command}")

@@ -22,15 +22,14 @@ from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.project_guard import permit_for_command
 from kcluster.cli.framework.signal_handlers import catch_interrupts
 from kcluster.cli.framework.start_options import Brokers, LikeKafka
+from kcluster.cli.reports.typed_command import typed_command
 from kcluster.cli.reports.verdict import (
     MaxOutage,
     VerdictFormat,
     VerdictOutput,
     exit_code,
     print_verdict,
-    rebuild_command_line,
 )
-from kcluster.errors import EXIT_CHECK_FAILED
 from kcluster.supervisor_client.find import recorded_cluster
 
 
@@ -62,14 +61,15 @@ def run(
 ) -> int:
     """Break a cluster by a scenario, and report what was lost.
 
-    Meanwhile, a load writes and reads checked records in a topic of its own, as kcluster load does.
-    So does your program, if you name one: it finds the cluster in KAFKA_BOOTSTRAP_SERVERS. The run
-    ends when the program does. The verdict says first how many faults were triggered until then.
-    Its counts are those of the load. It also names the acknowledged records that the cluster has
-    lost in any other topic; kcluster test-app judges what a program does with its records. Here,
-    the program gets warnings, such as for acks=1. These cover producers that connect to a TCP
+    Your program, if you name one, finds the cluster in KAFKA_BOOTSTRAP_SERVERS, and the run ends
+    when the program does. The report says how many records your topics have acknowledged and lost,
+    and how long they took no writes. kcluster test-app judges what a program does with its records.
+    Here, the program gets warnings, such as for acks=1. These cover producers that connect to a TCP
     address and begin to write during the run, and the keys of about the first 50,000 records of
-    each topic. JSON has them as program_warnings. --acks applies only to the load.
+    each topic. JSON has them as program_warnings.
+
+    Meanwhile, a load writes and reads checked records in a topic of its own, as kcluster load does.
+    --acks applies only to the load, and -o wide shows all its figures.
 
     Nothing may reset the cluster during the run, or replace it with another one. So the program
     cannot use kcluster run, and the only fixture for pytest is `kcluster_session`. Other tests
@@ -79,23 +79,23 @@ def run(
     users, ACLs and quotas.
 
     With --duration, a program that still runs at the end gets SIGTERM, as do its descendants, and
-    SIGKILL 10 s later. Its result is then unknown, and its exit code does not count.
+    SIGKILL 10 s later. Its exit code counts, unless it only says that this signal has ended it.
 
-    Each process that is killed, stopped, restarted or paused counts as one fault, as does each
-    move of the clock and each injected fault, even if no request triggers it. Commands from other
-    terminals count, too. Repairs and refused steps do not. A step takes effect a little after its
-    time in the scenario, because its command has to start. After a silent kill, the interval of its
-    step counts from the fencing of the broker.
+    Each command that breaks something counts as one fault, also if it hits several brokers, comes
+    from another terminal, or no request triggers its fault. Each kill of --times counts. Repairs
+    and refused steps do not. A step takes effect a little after its time in the scenario,
+    because its command has to start. After a silent kill, the interval of its step counts from the
+    fencing of the broker.
 
     The exit code is 11 if a guarantee is violated, an outage is longer than --max-outage, or an
     acknowledged record is lost in the load's topic or in one of yours, also where Kafka allows
     that. Otherwise it is that of the program, or 10 if that is 0 and not everything could be
     checked, fewer than --min-faults were triggered, a step names what does not exist, or all steps
-    that ran have failed. The verdict always names the exit code of the program. With -o json, junit
-    or html, the output of the program goes to standard error.
+    that ran have failed. With a format other than table or wide, the output of the program goes to
+    standard error.
 
     \b
-    kcluster chaos run kill-leader
+    kcluster chaos run kill-each -o markdown -- ./my-service --once
     kcluster chaos run split --duration 1m --seed 7
     kcluster chaos run kill-leader --like-kafka 4.3 -- ./my-service
     kcluster chaos run flaky-answers --min-faults 4 -- ./my-service --once
@@ -119,12 +119,13 @@ def run(
         brokers=brokers,
         like_kafka=like_kafka,
         program=program or [],
-        shares_stdout=output_format in (VerdictFormat.TABLE, VerdictFormat.WIDE),
+        shares_stdout=output_format.is_text,
         duration_ms=parse_duration_ms(duration) if duration else None,
         min_faults=min_faults,
         max_outage_ms=optional_ms(max_outage),
         acks=acks.wire_value,
-        command=rebuild_command_line(context, seed=seed),
+        command=typed_command(context, seed),
+        shareable_command=typed_command(context, seed, is_shareable=True),
     )
 
     def print_progress(progress: engine.Progress) -> None:
@@ -144,10 +145,7 @@ def run(
     if program:
         output.erase_progress()
     print_verdict(report, output_format)
-    code = exit_code(report.verdict)
-    if code == EXIT_CHECK_FAILED:
-        return code
-    return report.program_exit_code or code
+    return exit_code(report)
 
 
 def is_everyday_cluster_of_file(context: typer.Context) -> bool:

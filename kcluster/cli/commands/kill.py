@@ -16,7 +16,7 @@ from msgspec.structs import asdict
 
 from kcluster.basics.process_ids import COORDINATOR, process_id_for_json
 from kcluster.basics.wording import format_duration
-from kcluster.cli.framework import output
+from kcluster.cli.framework import output, project_guard
 from kcluster.cli.framework.broker_selectors import (
     SELECTORS,
     All,
@@ -25,14 +25,13 @@ from kcluster.cli.framework.broker_selectors import (
     FollowersOf,
     Ids,
     LeaderOf,
+    Rack,
     RandomOne,
     parse_selector,
 )
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
-    Format,
-    OutputFormat,
     optional_ms,
     parse_duration_ms,
 )
@@ -41,12 +40,12 @@ from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.signal_handlers import catch_interrupts
 from kcluster.cli.framework.traits import traits
 from kcluster.cli.reports.kills import KillPrinter
+from kcluster.cli.reports.typed_command import typed_command
 from kcluster.cli.reports.verdict import (
     MaxOutage,
-    as_json,
+    VerdictFormat,
+    VerdictOutput,
     exit_code,
-    rebuild_command_line,
-    store_report,
 )
 from kcluster.cluster.operations.kill import (
     LEADER_EXAMPLE,
@@ -60,14 +59,13 @@ from kcluster.cluster.operations.kill import (
 )
 from kcluster.cluster.operations.loss_watch import LossWatch
 from kcluster.cluster.process_connections import ProcessConnections
-from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, InvalidInput
+from kcluster.errors import EXIT_INTERRUPTED, InvalidInput
+from kcluster.supervisor_client.directories import cluster_directory
 from kcluster.supervisor_client.find import running_cluster
 
 if TYPE_CHECKING:
-    from kcluster.cluster.operations.impact import ImpactWatch
-    from kcluster.observe.topic_impact import TopicImpact
     from kcluster.supervisor_client.cluster_file import ClusterFile
-    from kcluster.tools.chaos.reports.report import LoadReport
+    from kcluster.tools.chaos.kill_run import KillRunOptions
 
 app = typer.Typer()
 
@@ -87,6 +85,7 @@ def kill_broker(
     leader_of: LeaderOf = None,
     followers_of: FollowersOf = None,
     coordinator_of: CoordinatorOf = None,
+    rack: Rack = None,
     pause_followers: bool = flag(
         "--pause-followers",
         "With --leader-of: pause the followers for a second before the kill, so that they"
@@ -100,6 +99,11 @@ def kill_broker(
     power_loss: bool = flag(
         "--power-loss",
         "Also lose what was not synced to disk, as when the power of its machine fails.",
+    ),
+    wipe: bool = flag(
+        "--wipe",
+        "Also empty the broker's directory, as when its disk is replaced. This deletes records for"
+        " good unless another broker has them.",
     ),
     silent: bool = flag(
         "--silent",
@@ -133,9 +137,8 @@ def kill_broker(
     interval: str = option("--interval TIME", "Shortest time from one kill to the next.", "5s"),
     check: bool = flag(
         "--check",
-        "Write and read records in the topic load until the outage is over, and report lost ones."
-        " If that topic has records of other programs, the check uses kcluster-load."
-        " With -o wide, the report has all figures of kcluster load.",
+        "Also write and read checked records in the topic load until the outage is over. If that"
+        " topic has records of other programs, the check uses kcluster-load.",
     ),
     max_outage: MaxOutage = None,
     dry_run: bool = flag(
@@ -144,7 +147,7 @@ def kill_broker(
         " commit.",
     ),
     seed: int | None = option("--seed SEED", "Make --random choose the same brokers as before."),
-    output_format: OutputFormat = Format.TABLE,
+    output_format: VerdictOutput = VerdictFormat.TABLE,
 ) -> int:
     """Kill brokers or the coordinator.
 
@@ -152,13 +155,15 @@ def kill_broker(
     A killed process stays down until you start it, or until the time of --restart-after has
     passed. The exit code is 124 when the step that --wait names is not reached in time.
 
-    With --check, --times, --max-outage or --wait recovered, the command examines every topic, and
-    lists those that had more than an ordinary failover, with the reason. The exit code is then 11
-    if one of your topics has lost acknowledged records, an outage was longer than --max-outage, or
-    --check finds lost, duplicated or reordered records, whatever else has failed. It is 10 when the
-    check is incomplete, for example because a partition has no leader at the end. Any other kill
-    only warns of a loss. With --max-outage or --power-loss, the result is known only when the
-    broker is back, so such a command with --restart-after and no --check waits for the recovery.
+    With --check, --times, --max-outage or --wait recovered, the command is a run, and reports the
+    records, losses and outages of each topic. Only a run has the formats markdown, junit and
+    html. Its exit code is 11 if one of your topics has lost acknowledged records, an outage was
+    longer than --max-outage, or --check finds lost, duplicated or reordered records, whatever else
+    has failed. It is 10 when the check is incomplete, for example because a partition has no leader
+    at the end. Any other kill only warns of a loss.
+
+    A run with --max-outage, --power-loss or --wipe has a result only when the broker is back. So if
+    it has --restart-after and no --check, it waits as with --wait recovered.
 
     After a silent kill, the broker cannot register again until its session has ended. A restart of
     the coordinator begins that session anew; a restart of the cluster or a restored snapshot ends
@@ -173,22 +178,40 @@ def kill_broker(
     kcluster kill-broker --leader-of orders-0 --silent --wait elected
     kcluster kill-broker --random --times 10 --wait recovered --check
     kcluster kill-broker 2 --power-loss --restart-after 1s
+    kcluster kill-broker 2 --wipe --wait recovered
     kcluster kill-broker --leader-of orders-0 --pause-followers
     """
-    is_json = output_format is Format.JSON
-    output.be_quiet_if(is_json)
-    if random_one and seed is None:
-        seed = random.randrange(1 << 32)
+    is_run = (
+        check
+        or wait.lower() == "recovered"
+        or max_outage is not None
+        or value_source(context, "times") != "DEFAULT"
+    ) and not dry_run
+    if is_run:
+        from kcluster.tools.chaos.reports import last_verdict
+
+        last_verdict.discard_report(cluster)
+    elif not output_format.is_text and output_format is not VerdictFormat.JSON:
+        why = "only a kill with --check, --times, --max-outage or --wait recovered has a verdict"
+        hint = f"the same command {'without -o' if dry_run else 'with --wait recovered'}"
+        raise InvalidInput(f"there is no report for -o {output_format}", why, hint)
+    output.be_quiet_if(output_format is VerdictFormat.JSON)
     if check and pause_followers:
         why = "--pause-followers already reports which records were lost"
         hint = f"{LEADER_EXAMPLE} --pause-followers"
         raise InvalidInput("--pause-followers and --check cannot be used together", why, hint)
+    if random_one and seed is None:
+        seed = random.randrange(1 << 32)
+    wipe_permit = None
+    if wipe:
+        wipe_permit = project_guard.permit_for_command(context, "wipe", cluster_directory(cluster))
     plan = KillPlan(
         selector=parse_selector(context),
         seed=seed if random_one else None,
         pauses_followers=pause_followers,
         signal=signal_name,
         loses_power=power_loss,
+        wipe_permit=wipe_permit,
         is_silent=silent,
         restart_after_ms=optional_ms(restart_after),
         until=wait,
@@ -198,83 +221,99 @@ def kill_broker(
         interval_ms=parse_duration_ms(interval),
     )
     max_outage_ms = optional_ms(max_outage)
-    has_summary = check or times > 1
-    has_impact = (
-        check
-        or plan.until == "recovered"
-        or max_outage_ms is not None
-        or value_source(context, "times") != "DEFAULT"
-    )
-    needs_outcome = has_impact and not check and (power_loss or max_outage_ms is not None)
-    is_restarted = plan.restart_after_ms is not None and not pause_followers
-    if needs_outcome and plan.until == "none" and is_restarted:
-        plan.until = "recovered"  # Otherwise the outcome of the last kill would never be known.
     recorded = running_cluster(cluster)
-    unnoticed_ms = plan.detection_delay_ms(recorded)
     if dry_run:
         return _print_forecast(recorded, plan, output_format)
+    if not is_run:
+        return _kill_once(recorded, plan, output_format)
+    from kcluster.tools.chaos.kill_run import KillRunOptions
+
+    options = KillRunOptions(check, max_outage_ms, typed_command(context, plan.seed))
+    return _kill_and_judge(recorded, plan, options, output_format)
+
+
+def _kill_once(recorded: ClusterFile, plan: KillPlan, output_format: VerdictFormat) -> int:
+    """Carry out a kill that is no run, and so has no verdict."""
+    with (
+        ProcessConnections.for_cluster(recorded.name) as connections,
+        _watch_for_interrupt(plan.until != "none") as is_over,
+    ):
+        printer = KillPrinter(connections, plan, output_format)
+        loss_watch = LossWatch(connections) if output_format is VerdictFormat.JSON else None
+        result = _execute(connections, recorded, plan, printer, is_over)
+        if result.error is None:
+            printer.print_cluster(result)
+        if loss_watch is not None and (result.failovers or result.ahead):
+            found = loss_watch.find_new_after_failover()
+            display(
+                output_format,
+                None,
+                **_result_json(plan, result, recorded.first_id, has_check=False),
+                losses=found.losses,
+                are_losses_known=not found.unknown and not found.unchecked,
+            )
+    if result.error is not None:
+        raise result.error
+    _note_kafka_failover_time(recorded, plan, result)
+    return EXIT_INTERRUPTED if result.is_interrupted else 0
+
+
+def _kill_and_judge(
+    recorded: ClusterFile, plan: KillPlan, options: KillRunOptions, output_format: VerdictFormat
+) -> int:
+    from kcluster.tools.chaos.kill_run import run_kills, wait_for_outcome
+    from kcluster.tools.chaos.reports import json_fields
+
+    wait_for_outcome(plan, options)
+    has_summary = options.has_load or plan.times > 1
     if has_summary and plan.seed is not None:
         output.note(f"to choose the same brokers again: --seed {plan.seed}")
     with (
-        ProcessConnections.for_cluster(cluster) as connections,
+        ProcessConnections.for_cluster(recorded.name) as connections,
         _watch_for_interrupt(has_summary or plan.until != "none") as is_over,
     ):
-        printer = KillPrinter(connections, plan, output_format, has_check=check)
-        kill = partial(
-            execute_plan,
+        printer = KillPrinter(connections, plan, output_format, run=options)
+        result, report = run_kills(
             connections,
             recorded,
             plan,
-            on_step=printer.on_step,
-            should_stop=is_over,
-            before_kill=printer.before_kill,
+            options,
+            kill=partial(_execute, connections, recorded, plan, printer, is_over),
+            on_note=output.note,
+            is_interrupted=is_over,
         )
-        impact_watch = _watch_impact(connections, plan, cluster) if has_impact else None
-        loss_watch = LossWatch(connections) if is_json and not has_impact else None
-        report = None
-        if check:
-            from kcluster.tools.chaos.kill_under_load import KillCheck
-
-            command = rebuild_command_line(context, **({"seed": seed} if random_one else {}))
-            kill_check = KillCheck(
-                connections,
-                recorded,
-                plan,
-                command=command,
-                on_note=output.note,
-                is_interrupted=is_over,
-            )
-            result, report = kill_check.run(kill)
-        else:
-            result = kill()
-        impact = None
-        if impact_watch is not None and (result.failovers or result.ahead):
-            own_topics = [report.load.topic] if report is not None and report.has_begun else []
-            impact = impact_watch.examine(own_topics, max_outage_ms)
-        if report is not None:
-            from kcluster.tools.chaos.reports.report import with_impact
-
-            report = store_report(
-                with_impact(report, impact) if impact else report, cluster, command
-            )
-        printer.print_report(result, report, impact)
-        losses = None if loss_watch is None else loss_watch.find_new_after_failover()
-    if result.failovers or result.ahead or check:
-        fields = _result_json(plan, result, report, recorded.first_id)
-        if losses is not None:
-            fields["losses"] = losses.losses
-            fields["are_losses_known"] = not losses.unknown and not losses.unchecked
-        if has_impact:
-            fields["other_topics"] = impact
-            fields["verdict"] = checked.verdict if (checked := report or impact) else None
-        display(output_format, None, **fields)
-    victims = [id for failover in result.failovers for id in failover.victims]
-    if any(id != COORDINATOR for id in victims) and not result.error and plan.signal == "KILL":
-        _note_kafka_failover_time(plan, unnoticed_ms)
-    return _exit_code(result, report or impact)
+        printer.print_report(result, report)
+    if output_format is VerdictFormat.JSON:
+        fields = _result_json(plan, result, recorded.first_id, has_check=options.has_load)
+        if has_summary:
+            fields["check"] = json_fields.as_json(report) if options.has_load else None
+        display(output_format, None, **fields, **json_fields.verdict_fields(report))
+    if result.error is None:
+        _note_kafka_failover_time(recorded, plan, result)
+    else:
+        output.print_error(result.error)
+    return exit_code(report)
 
 
-def _print_forecast(recorded: ClusterFile, plan: KillPlan, output_format: Format) -> int:
+def _execute(
+    connections: ProcessConnections,
+    recorded: ClusterFile,
+    plan: KillPlan,
+    printer: KillPrinter,
+    is_over: Callable[[], bool],
+) -> KillResult:
+    return execute_plan(
+        connections,
+        recorded,
+        plan,
+        on_step=printer.on_step,
+        should_stop=is_over,
+        before_kill=printer.before_kill,
+        on_kill=printer.on_kill,
+    )
+
+
+def _print_forecast(recorded: ClusterFile, plan: KillPlan, output_format: VerdictFormat) -> int:
     from kcluster.cli.reports.kill_forecast import print_forecast
     from kcluster.cluster.operations.kill_dry_run import forecast_kill
 
@@ -282,23 +321,17 @@ def _print_forecast(recorded: ClusterFile, plan: KillPlan, output_format: Format
         ids, forecast = forecast_kill(connections, plan, recorded.first_id)
     if plan.seed is not None:
         output.note(f"to choose the same brokers again: --seed {plan.seed}")
-    print_text = partial(print_forecast, ids, forecast, is_wide=output_format is Format.WIDE)
+    print_text = partial(print_forecast, ids, forecast, is_wide=output_format is VerdictFormat.WIDE)
     display(output_format, print_text, **asdict(forecast))
     return 0
 
 
-def _watch_impact(connections: ProcessConnections, plan: KillPlan, cluster: str) -> ImpactWatch:
-    from kcluster.cluster.operations.impact import ImpactWatch
-
-    if not plan.loses_power:  # Nothing else loses records of a topic with a load's settings.
-        return ImpactWatch(connections)
-    from kcluster.tools.chaos.load.topic_choice import left_over_topics
-
-    return ImpactWatch(connections, left_over_topics(cluster))
-
-
-def _note_kafka_failover_time(plan: KillPlan, session_ms: int) -> None:
+def _note_kafka_failover_time(recorded: ClusterFile, plan: KillPlan, result: KillResult) -> None:
     """Print a note if the failover is faster than it would be in Apache Kafka."""
+    victims = {id for failover in result.failovers for id in failover.victims}
+    if not victims - {COORDINATOR} or plan.signal != "KILL":
+        return
+    session_ms = plan.detection_delay_ms(recorded)
     if not session_ms and plan.until != "none":
         output.note("Apache Kafka needs 8 to 9 s to notice a kill; see --silent, --like-kafka")
     elif plan.is_silent and session_ms < KAFKA_SESSION_MS:
@@ -309,25 +342,13 @@ def _note_kafka_failover_time(plan: KillPlan, session_ms: int) -> None:
         )
 
 
-def _exit_code(result: KillResult, checked: LoadReport | TopicImpact | None) -> int:
-    """Return the exit code of the run, or raise its error. Lost records take precedence over other
-    errors."""
-    check_code = 0 if checked is None else exit_code(checked.verdict)
-    has_failed_check = check_code == EXIT_CHECK_FAILED
-    if result.error is not None:
-        if not has_failed_check:
-            raise result.error
-        output.print_error(result.error)
-    return EXIT_INTERRUPTED if result.is_interrupted and not has_failed_check else check_code
-
-
 def _result_json(
-    plan: KillPlan, result: KillResult, report: LoadReport | None, first_id: int
+    plan: KillPlan, result: KillResult, first_id: int, *, has_check: bool
 ) -> dict[str, Any]:
     if result.ahead is not None:
         return asdict(result.ahead)
     head = {"signal": plan.signal, "seed": plan.seed}
-    if report is None and plan.times == 1:
+    if not has_check and plan.times == 1:
         [failover] = result.failovers
         return {**head, "reached": failover.stage, "timeline": failover_steps(failover, first_id)}
     return {
@@ -342,7 +363,6 @@ def _result_json(
         ],
         "summary": summarize_stages(result.failovers),
         "is_interrupted": result.is_interrupted,
-        "check": None if report is None else as_json(report),
     }
 
 

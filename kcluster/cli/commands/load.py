@@ -19,14 +19,10 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import flag, option, value_source
 from kcluster.cli.framework.signal_handlers import catch_interrupts
-from kcluster.cli.reports.verdict import (
-    VerdictFormat,
-    VerdictOutput,
-    exit_code,
-    print_verdict,
-    rebuild_command_line,
-)
+from kcluster.cli.reports.typed_command import typed_command
+from kcluster.cli.reports.verdict import VerdictFormat, VerdictOutput, exit_code, print_verdict
 from kcluster.errors import InvalidInput
+from kcluster.tools.chaos.load.plan import PRODUCERS, RATE, READERS, LoadPlan, LoadTask, TopicChosen
 
 if TYPE_CHECKING:
     from kcluster.tools.chaos.load.run import Progress
@@ -63,13 +59,22 @@ def load(
         "--transactions", "Write in transactions, abort some of them, and read with read_committed."
     ),
     rate: float = option(
-        "--rate RATE", "Records per second: 500, 10k; 0 for no limit.", 1000, min=0
+        "--rate RATE",
+        "Records per second: 500, 10k; 0 for no limit.",
+        1000,
+        min=RATE.low,
+        max=RATE.high,
     ),
     duration: str = option("--duration TIME", "How long to write: 10s, 5m; 0 until Ctrl-C.", "10s"),
     size: int = option("--size BYTES", "Size of each value: 100, 1k.", 100, min=1, max=900_000),
-    producers: int = option("--producers N", "Number of producers.", 1, min=1, max=100),
+    producers: int = option(
+        "--producers N", "Number of producers.", 1, min=PRODUCERS.low, max=PRODUCERS.high
+    ),
     readers: int | None = option(
-        "--readers N", "Number of consumers: 1, or 2 with --group or --share.", min=0, max=100
+        "--readers N",
+        "Number of consumers: 1, or 2 with --group or --share.",
+        min=READERS.low,
+        max=READERS.high,
     ),
     group: str | None = option("-g, --group GROUP", "Consumer group that the readers join."),
     share: bool = flag(
@@ -121,8 +126,8 @@ def load(
     kcluster load --share --readers 4 --partitions 2
     """
     from kcluster.cli.reports import wait_reasons
-    from kcluster.tools.chaos.load.plan import LoadPlan, LoadTask
     from kcluster.tools.chaos.load.run import run_load
+    from kcluster.tools.chaos.reports.run_report import RunReport
 
     is_json = output_format is VerdictFormat.JSON
     output.be_quiet_if(is_json)
@@ -159,13 +164,13 @@ def load(
         raise InvalidInput(f"{name} needs readers", "--readers is 0", "--readers 2")
     brokers = connection_options.broker_target(cluster, bootstrap)
     is_chosen = value_source(context, "topic") != "DEFAULT"
-    command = rebuild_command_line(context)
+    command = typed_command(context)
     task = LoadTask(plan, command, cluster, bootstrap, brokers, is_topic_chosen=is_chosen)
     printer = _ProgressPrinter(as_json=progress and is_json, has_transactions=transactions)
     with wait_reasons.explain_waits(cluster if bootstrap is None else None):
-        report = run_load(task, printer.print, catch_interrupts)
+        report = RunReport.from_load(run_load(task, printer.print, catch_interrupts))
     print_verdict(report, output_format)
-    return exit_code(report.verdict)
+    return exit_code(report)
 
 
 class _ProgressPrinter:
@@ -180,7 +185,6 @@ class _ProgressPrinter:
         self._printed_s = 0.0
 
     def print(self, progress: Progress) -> None:
-        from kcluster.tools.chaos.load.plan import TopicChosen
         from kcluster.tools.chaos.load.run import WritingEnded
 
         if isinstance(progress, str):

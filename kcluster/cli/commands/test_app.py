@@ -17,7 +17,6 @@ from kcluster.cli.framework import start_options as start
 from kcluster.cli.framework.options import parse_duration_ms
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.signal_handlers import handle_signals
-from kcluster.cli.reports.verdict import VerdictFormat, VerdictOutput
 from kcluster.cluster import starting
 from kcluster.cluster.spec import ClusterSpec, parse_topic_option
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY, InvalidInput, UsageError
@@ -33,6 +32,14 @@ EXIT_CODES = {"ok": 0, "broken": EXIT_CHECK_FAILED, "incomplete": EXIT_UNHEALTHY
 class ExpectedGuarantee(enum.StrEnum):
     AT_LEAST_ONCE = "at-least-once"
     EXACTLY_ONCE = "exactly-once"
+
+
+class ReportFormat(enum.StrEnum):
+    TABLE = "table"
+    WIDE = "wide"
+    JSON = "json"
+    JUNIT = "junit"
+    HTML = "html"
 
 
 @app.command(name="test-app", context_settings={"allow_interspersed_args": False})
@@ -170,7 +177,11 @@ def test_app(
     schema_registry: start.SchemaRegistry = None,
     schemas: start.Schemas = None,
     config: start.BrokerConfigs = None,
-    output_format: VerdictOutput = VerdictFormat.TABLE,
+    output_format: ReportFormat = option(
+        "-o, --output",
+        "Output format: text, JSON, JUnit XML, or a page with a timeline.",
+        ReportFormat.TABLE,
+    ),
 ) -> int:
     """Test whether a program loses or duplicates records.
 
@@ -202,7 +213,7 @@ def test_app(
     from kcluster.tools.trials.plan import EXAMPLE, TrialPlan
 
     require_executable(program, EXAMPLE)
-    output.be_quiet_if(output_format is VerdictFormat.JSON)
+    output.be_quiet_if(output_format is ReportFormat.JSON)
     plan = TrialPlan(
         program=program,
         inputs=_parse_topic_files("--input", input, has_topics=not feed),
@@ -258,18 +269,18 @@ def _parse_topic_files(name: str, texts: list[str] | None, *, has_topics: bool) 
     return files
 
 
-def _print_report(report: Report, output_format: VerdictFormat) -> None:
+def _print_report(report: Report, output_format: ReportFormat) -> None:
     from kcluster.tools.trials.printing import report_formats, report_text
 
     match output_format:
-        case VerdictFormat.JSON:
+        case ReportFormat.JSON:
             output.print_json(report)
-        case VerdictFormat.JUNIT:
+        case ReportFormat.JUNIT:
             output.print_document(report_formats.junit_document(report))
-        case VerdictFormat.HTML:
+        case ReportFormat.HTML:
             output.print_document(report_formats.html_document(report))
         case _:
-            is_wide = output_format is VerdictFormat.WIDE
+            is_wide = output_format is ReportFormat.WIDE
             lines = list(report_text.report_lines(report, is_wide=is_wide))
             conclusion = report_formats.verdict_sentence(report)
             lines = [*lines, conclusion] if report.trials else [conclusion, *lines]

@@ -234,7 +234,7 @@ def _wait_and_print_load_report(load: LoadRunThread, shutdown_guard: TuiShutdown
 
     `kcluster load` prints the same report.
     """
-    from kcluster.cli.reports.verdict import print_text_report
+    from kcluster.cli.reports.verdict import print_load_report
 
     if load.is_alive():
         output.note(
@@ -247,6 +247,6 @@ def _wait_and_print_load_report(load: LoadRunThread, shutdown_guard: TuiShutdown
         load.kill()
         output.note("the load was stopped before it could check for lost records")
     elif load.report is not None:
-        print_text_report(load.report)
+        print_load_report(load.report)
     else:
         output.note(f"the load could not check for lost records: {load.problem}")

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
+from kcluster.basics import clock
 from kcluster.basics.wording import duration_text, pluralize
 from kcluster.cli.framework import output
-from kcluster.cli.framework.options import Format
 from kcluster.cli.reports.process_change import ProcessChangeNotes
-from kcluster.cli.reports.verdict import print_findings, print_impact, print_text_report
+from kcluster.cli.reports.verdict import VerdictFormat, print_verdict
 from kcluster.cluster.operations.kill import (
     STEPS,
     KillPlan,
@@ -23,30 +23,30 @@ from kcluster.observe.failover_steps import Failover, FailoverStep
 from kcluster.supervisor_client.process_commands import process_names
 
 if TYPE_CHECKING:
-    from kcluster.observe.topic_impact import TopicImpact
-    from kcluster.tools.chaos.reports.report import LoadReport
-
-MARKS: Final = {"ok": "ok", "incomplete": "warning", "untested": "warning"}
-"""The mark of each verdict that is not a failure."""
+    from kcluster.tools.chaos.kill_run import KillRunOptions
+    from kcluster.tools.chaos.reports.run_report import RunReport
 
 
 class KillPrinter:
-    """`execute_plan` calls `before_kill` and `on_step`. With `-o json`, nothing is printed."""
+    """`execute_plan` calls `before_kill`, `on_kill` and `on_step`. With `-o json`, nothing is
+    printed."""
 
     def __init__(
         self,
         connections: ProcessConnections,
         plan: KillPlan,
-        output_format: Format,
-        *,
-        has_check: bool,
+        output_format: VerdictFormat,
+        run: KillRunOptions | None = None,
     ) -> None:
         self._plan = plan
         self._format = output_format
-        self._has_check = has_check
-        self._has_summary = has_check or plan.times > 1
-        has_report = self._has_summary or plan.until == "recovered"
-        self._has_isrs = output_format is Format.WIDE or not has_report
+        self._is_run = run is not None
+        has_load = run is not None and run.has_load
+        is_wide = output_format is VerdictFormat.WIDE
+        self._has_summary = has_load or plan.times > 1
+        self._has_steps = output_format.is_text and (is_wide or not has_load)
+        """Whether the steps of each failover come before the report, on standard output."""
+        self._has_isrs = is_wide or not (self._has_summary or plan.until == "recovered")
         self._connections = connections
         self._notes: ProcessChangeNotes | None = None
         self._kills = 0
@@ -57,72 +57,47 @@ class KillPrinter:
 
     def before_kill(self) -> None:
         if self._notes is None:
-            self._notes = ProcessChangeNotes(self._connections, has_isrs=self._has_isrs)
+            self._notes = ProcessChangeNotes(
+                self._connections, has_isrs=self._has_isrs, has_losses=not self._is_run
+            )
         else:
             self._notes.begin_change()
 
+    def on_kill(self, ids: list[int]) -> None:
+        """Announce a kill of a run, unless the line with its steps follows at once."""
+        self._kills += 1
+        if self._is_run and not (self._has_steps and self._plan.until == "none"):
+            now = clock.format_time_of_day(clock.wall_ms())
+            output.note(f"{now}  {_name_kill(self._kills, self._plan, ids)}")
+
     def on_step(self, step: Failover | LeaderAheadResult) -> None:
-        if self._format is Format.JSON:
-            return
         if isinstance(step, LeaderAheadResult):
+            print_line = output.print_line if self._has_steps else output.note
             for line in step.report_lines[self._printed_lines :]:
-                output.print_line(line)
+                print_line(line)
             self._printed_lines = len(step.report_lines)
             return
-        self._kills += 1
-        if not self._has_summary:
+        if self._has_steps and self._has_summary:
+            output.print_line(_format_kill(self._kills, self._plan, step))
+        elif self._has_steps:
             for failover_step in step.steps():
                 output.print_line(format_step(failover_step))
-        elif self._has_check and self._format is not Format.WIDE:
-            output.note(_format_kill(self._kills, self._plan, step))  # The verdict comes first.
-        else:
-            output.print_line(_format_kill(self._kills, self._plan, step))
         # These lines wait for the new metadata, which must not delay another kill.
         if self._notes is not None and self._kills == self._plan.times:
             self._changes = self._notes.describe_change(list(step.victims))
 
-    def print_report(
-        self, result: KillResult, report: LoadReport | None, impact: TopicImpact | None
-    ) -> None:
-        """Print the verdict, what the kills have done to the cluster, and the details."""
-        if self._format is Format.JSON:
+    def print_report(self, result: KillResult, report: RunReport) -> None:
+        """Print the report of a run, the times of its failovers, and the state of the cluster."""
+        if self._format is VerdictFormat.JSON:
             return
-        is_wide = self._format is Format.WIDE
-        if report is None:
-            if self._has_summary and result.failovers:
-                self._print_count(result)
-                _print_stage_times(result)
-            if impact is not None:
-                from kcluster.observe.impact_texts import impact_sentence
-
-                if sentence := impact_sentence(impact):
-                    output.print_marked_line(MARKS.get(impact.verdict, "wrong"), sentence)
-                print_impact(impact, has_own_topic=False, is_wide=is_wide)
-            if self._has_summary or result.error is None:
-                self._print_cluster(result)
-            return
-
-        from kcluster.tools.chaos.reports.wording import kill_verdict
-
-        is_ok_but_failed = report.verdict == "ok" and result.failure
-        mark = "warning" if is_ok_but_failed else MARKS.get(report.verdict, "wrong")
-        verdict = kill_verdict(report, self._count_kills(result), result.failure)
-        output.print_marked_line(mark, verdict)
-        if impact is not None:
-            print_impact(impact, has_own_topic=report.has_begun, is_wide=is_wide)
-        self._print_cluster(result)
-        if not report.has_begun:
-            return
-        if is_wide:
+        print_verdict(report, self._format)
+        if self._format.is_text and self._has_summary and (self._has_steps or self._kills > 1):
             self._print_count(result)
             _print_stage_times(result)
-            print_text_report(report, is_wide=True, has_impact=False)
-        else:
-            if len(result.failovers) > 1:
-                _print_stage_times(result)
-            print_findings(report)
+        if self._has_summary or result.error is None:
+            self.print_cluster(result)
 
-    def _print_cluster(self, result: KillResult) -> None:
+    def print_cluster(self, result: KillResult) -> None:
         if self._notes is None or not result.failovers:
             return
         victims = list(dict.fromkeys(id for kill in result.failovers for id in kill.victims))
@@ -130,19 +105,18 @@ class KillPrinter:
         if self._has_summary:
             then = "then " if lines else ""
             lines += [then + line for line in self._notes.describe_change([])]
-        lines += self._notes.describe_state(victims, self._plan.restart_after_ms)
+        lines += self._notes.describe_state(
+            victims, self._plan.restart_after_ms, has_lost_files=self._plan.loses_files
+        )
         for line in lines:
             output.note(line)
 
-    def _count_kills(self, result: KillResult) -> str:
-        """Return "1 kill", "3 kills", or "2 of 3 kills" if the kills have ended early."""
+    def _print_count(self, result: KillResult) -> None:
+        """Print "1 kill", "3 kills", or "2 of 3 kills" if the kills have ended early."""
         planned = self._plan.times
         of = f" of {planned}" if len(result.failovers) < planned else ""
-        return f"{len(result.failovers)}{of} {'kills' if planned > 1 else 'kill'}"
-
-    def _print_count(self, result: KillResult) -> None:
         seed = "" if self._plan.seed is None else f", --seed {self._plan.seed}"
-        output.print_line(self._count_kills(result) + seed)
+        output.print_line(f"{len(result.failovers)}{of} {'kills' if planned > 1 else 'kill'}{seed}")
 
 
 def _print_stage_times(result: KillResult) -> None:
@@ -151,9 +125,13 @@ def _print_stage_times(result: KillResult) -> None:
         output.print_line(f"  {name.replace('_', ' '):<12} {times}")
 
 
-def _format_kill(number: int, plan: KillPlan, failover: Failover) -> str:
+def _name_kill(number: int, plan: KillPlan, ids: list[int]) -> str:
     width = len(str(plan.times))
-    parts = [f"kill {number:>{width}} of {plan.times}  {process_names(list(failover.victims))}"]
+    return f"kill {number:>{width}} of {plan.times}  {process_names(ids)}"
+
+
+def _format_kill(number: int, plan: KillPlan, failover: Failover) -> str:
+    parts = [_name_kill(number, plan, list(failover.victims))]
     for step in STEPS:
         ms = time_to_stage_ms(failover, step)
         if ms is not None:

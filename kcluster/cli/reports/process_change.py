@@ -27,6 +27,7 @@ from kcluster.observe.timeline.timeline import Timeline
 from kcluster.processes.datadir.journal import last_events
 from kcluster.supervisor_client.find import running_cluster
 from kcluster.supervisor_client.process_commands import describe_pending_kills, process_names
+from kcluster.wire.bus.losses import LedgerReport
 
 SETTLE_S: Final = 1.0
 """How long the notes wait for a change of the metadata that is about to come."""
@@ -35,15 +36,20 @@ JOURNAL_S: Final = 0.02
 """The events of an election reach the journal a little later than the metadata."""
 EVENTS_MAX: Final = 2_000
 
+LATER_LOSSES: Final = "a partition without a leader shows its losses only when it has one again"
+
 
 class ProcessChangeNotes:
     """Create this before the command is sent. With --quiet, it sends no request."""
 
-    def __init__(self, connections: ProcessConnections, *, has_isrs: bool = True) -> None:
-        """`has_isrs` says whether the notes list the changes of ISRs."""
+    def __init__(
+        self, connections: ProcessConnections, *, has_isrs: bool = True, has_losses: bool = True
+    ) -> None:
+        """`has_isrs` says whether the notes list the changes of ISRs, and `has_losses` whether they
+        warn of lost records."""
         self._has_isrs = has_isrs
         self._connections = connections
-        self._losses = None if output.is_quiet() else LossWatch(connections)
+        self._losses = LossWatch(connections) if has_losses and not output.is_quiet() else None
         self.begin_change()
 
     def begin_change(self) -> None:
@@ -75,11 +81,16 @@ class ProcessChangeNotes:
         self._begun_ms = after.at_ms
         return lines
 
-    def describe_state(self, ids: Sequence[int], back_after_ms: int | None) -> list[str]:
-        """Return the lines about what clients can do now, and how the processes `ids` come back."""
-        if self._before is None or self._losses is None:
+    def describe_state(
+        self, ids: Sequence[int], back_after_ms: int | None, *, has_lost_files: bool = False
+    ) -> list[str]:
+        """Return the lines about what clients can do now, and how the processes `ids` come back.
+        `has_lost_files` says that the command has destroyed data."""
+        if self._before is None:
             return []
-        report = self._losses.find_new_after_failover()
+        report = LedgerReport(begun_ns=0)
+        if self._losses is not None:
+            report = self._losses.find_new_after_failover()
         try:
             snapshot = self._connections.snapshot()
             pending_kills = describe_pending_kills(self._connections.control.describe())
@@ -89,6 +100,9 @@ class ProcessChangeNotes:
         warnings = [f"warning: {text}: {runnable(hint)}" for text, hint in losses]
         if report.unknown:
             warnings.append(f"warning: {describe_unknown_losses(report.unknown)}")
+        if has_lost_files and report.unchecked:
+            status = runnable(f"kcluster status -c {snapshot.name}")
+            warnings.append(f"warning: {LATER_LOSSES}: {status}")
         if pending_kills:
             warnings.append(f"warning: {pending_kills}")
         return [*_describe_state(snapshot, ids, back_after_ms), *warnings]

@@ -35,7 +35,7 @@ from kcluster.observe.topic_impact import (
     is_users_topic,
     report_loss,
 )
-from kcluster.processes.datadir.journal import events_after, last_events
+from kcluster.processes.datadir.journal_follower import JournalFollower
 from kcluster.wire.bus.control import ProcessInfo
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.losses import LedgerReport
@@ -58,7 +58,8 @@ class _State(NamedTuple):
 
 
 class ImpactWatch:
-    """Create this before the first fault. It never fails: what it cannot read is unknown."""
+    """Create this before the first fault, and close it at the end. It never fails: what it cannot
+    read is unknown."""
 
     def __init__(self, connections: ProcessConnections, left_over: Container[str] = ()) -> None:
         """`left_over` are topics that have only records of earlier loads."""
@@ -69,15 +70,23 @@ class ImpactWatch:
         self._image: ClusterImage | None = None
         self._options: dict[str, str] = {}
         """The settings with which the cluster was started."""
+        self._struck: dict[str, int] = {}
+        """`Description.struck_topics` at the last reading."""
         self._losses = LossWatch(connections)
+        self._journal: JournalFollower | None = None
+        self._events: list[ClusterEvent] = []
         try:
-            self._logs = Path(connections.control.describe().directory) / "logs"
-            self._last_seq = max((event.seq for event in last_events(self._logs, 1)), default=0)
+            self._journal = JournalFollower(Path(connections.control.describe().directory) / "logs")
             self._begin_ns = clock.monotonic_ns()
             self._begin_ms = clock.wall_ms()
             self._before = self._read_state()
         except (UsageError, OSError) as error:
             self._error = _describe_error(error)
+        self._struck_before = self._struck
+
+    def close(self) -> None:
+        if self._journal is not None:
+            self._journal.close()
 
     def examine(
         self, own_topics: Container[str] = (), max_outage_ms: int | None = None
@@ -93,9 +102,22 @@ class ImpactWatch:
             for loss in report.losses
             if loss.topic not in own_topics
         ]
+        acknowledged = {
+            topic: count for topic, count in report.acknowledged.items() if topic not in own_topics
+        }
+        deleted = {event.topic for event in self._events if is_kind(event, TopicDeleted)}
+        struck = [
+            topic
+            for topic, number in self._struck.items()
+            if number != self._struck_before.get(topic)
+            if is_users_topic(topic) and topic not in own_topics
+        ]
         return replace(
             impact,
+            struck_topics=sorted(struck),
+            deleted_topics=sorted(filter(is_users_topic, deleted & acknowledged.keys())),
             losses=losses,
+            acknowledged=None if report.unknown else acknowledged,
             are_losses_known=not report.unknown and not report.unchecked,
             unknown_losses=report.unknown,
             unchecked=report.unchecked,
@@ -158,12 +180,12 @@ class ImpactWatch:
         """Return the outages so far, and whether no further events are worth waiting for."""
         after = self._read_state()
         end_ns = clock.monotonic_ns()
-        events = events_after(self._logs, self._last_seq)
-        assert self._image is not None
+        assert self._journal is not None and self._image is not None
+        self._events += self._journal.new_events()
         setting_of = topic_settings(self._options, self._image)
         timeline = Timeline()
-        timeline.begin_with(before.snapshot, self._begin_ns, self._last_seq)
-        timeline.apply(events)
+        timeline.begin_with(before.snapshot, self._begin_ns, self._journal.last_seq)
+        timeline.apply(self._events)
         partitions = after.snapshot.partitions
         # Earlier metadata proves nothing about the events since then. But without a running
         # process, no event can be under way either.
@@ -172,15 +194,15 @@ class ImpactWatch:
             return TopicImpact(unknown=MISSING_EVENTS), bool(timeline.gaps)
 
         outages = []
-        failovers_ms = []
+        failover_ms: dict[str, int] = {}
         for outage in timeline.partitions.outages(partitions, end_ns):
-            if max_outage_ms is not None and round(outage.duration_ms) > max_outage_ms:
+            topic = outage.partition.topic
+            duration_ms = round(outage.duration_ms)
+            if max_outage_ms is not None and duration_ms > max_outage_ms:
                 outages.append(outage)
-            elif outage.partition.topic in own_topics:
-                continue
             elif outage.is_ordinary_failover:
-                failovers_ms.append(outage.duration_ms)
-            else:
+                failover_ms[topic] = max(failover_ms.get(topic, 0), duration_ms)
+            elif topic not in own_topics:
                 outages.append(outage)
         has_faults = bool(before.snapshot.faults or timeline.faults.intervals)
         counts = Counter(partition.topic for partition in partitions)
@@ -192,9 +214,13 @@ class ImpactWatch:
             reported.append(
                 self._report(outage, reason, prevention, counts[outage.partition.topic])
             )
-        limits = _describe_limits(events, own_topics, has_faults=has_faults)
+        limits = _describe_limits(self._events, own_topics, has_faults=has_faults)
+        of_others_ms = (ms for topic, ms in failover_ms.items() if topic not in own_topics)
         impact = TopicImpact(
-            outages=reported, longest_failover_ms=round(max(failovers_ms, default=0)), limits=limits
+            outages=reported,
+            longest_failover_ms=max(of_others_ms, default=0),
+            failover_ms=failover_ms,
+            limits=limits,
         )
         return impact, not any(outage.awaits_failover and not outage.is_over for outage in outages)
 
@@ -204,6 +230,7 @@ class ImpactWatch:
         states = [info.state for info in description.processes]
         image = request_metadata_image(self._connections.bus_client, states)
         self._options = description.options
+        self._struck = description.struck_topics
         self._image = image or self._image
         snapshot = build_snapshot(description, self._image, reports={})
         return _State(snapshot, image is not None, description.processes)
@@ -252,7 +279,7 @@ def _describe_limits(
     limits = []
     if has_faults:
         limits.append(
-            "only leaders and ISRs were examined, and the injected faults may have done more"
+            "only leaders and ISRs were examined, so injected faults may have caused more outages"
         )
     if any(is_kind(event, TopicDeleted) and event.topic not in own_topics for event in events):
         limits.append("deleted topics were examined only for certain losses")

@@ -25,6 +25,7 @@ from kcluster.observe.diagnosis.texts import explain_problems
 from kcluster.observe.failover import FailoverRunner
 from kcluster.observe.failover_steps import STAGES, Failover, FailoverStep
 from kcluster.supervisor_client.cluster_file import ClusterFile
+from kcluster.supervisor_client.deletion import DeletionPermit
 from kcluster.wire.bus import control as c
 
 STEPS = ("detected", "elected", "first_write", "recovered")
@@ -60,6 +61,8 @@ class KillPlan(msgspec.Struct, kw_only=True):
     signal: str = "KILL"
     loses_power: bool = False
     """Whether data that was not synced to disk is lost, too."""
+    wipe_permit: DeletionPermit | None = None
+    """With a permit, the directories of the killed brokers are emptied."""
     is_silent: bool = False
     """Whether the controller learns of the kills only from missing heartbeats."""
     restart_after_ms: int | None = None
@@ -88,6 +91,11 @@ class KillPlan(msgspec.Struct, kw_only=True):
                 "it kills one leader, and waits until that broker is back",
                 f"{LEADER_EXAMPLE} --pause-followers",
             )
+        if self.wipes and (self.loses_power or self.pauses_followers):
+            other = "--power-loss" if self.loses_power else "--pause-followers"
+            why = f"a wipe deletes all records of the broker, which hides the effect of {other}"
+            what = f"--wipe and {other} cannot be used together"
+            raise InvalidInput(what, why, f"{EXAMPLE} --wipe --dry-run")
         check_choice("--signal", self.signal, SIGNALS, f"{EXAMPLE} --signal TERM")
         check_choice("--wait", self.until, WAITS, f"{EXAMPLE} --wait elected")
         if is_clean and self.loses_power:
@@ -100,6 +108,15 @@ class KillPlan(msgspec.Struct, kw_only=True):
             raise InvalidInput(what, why, f"{EXAMPLE} --silent")
         if self.restart_after_ms is None and self.until == "recovered":
             self.restart_after_ms = RESTART_MS
+
+    @property
+    def wipes(self) -> bool:
+        return self.wipe_permit is not None
+
+    @property
+    def loses_files(self) -> bool:
+        """Whether the kills destroy data, so that even records with acks=all can be lost."""
+        return self.loses_power or self.wipes
 
     def detection_delay_ms(self, cluster_file: ClusterFile) -> int:
         """Return how long the controller may need to notice a kill: the broker's session timeout
@@ -133,14 +150,6 @@ class KillResult(msgspec.Struct, kw_only=True):
     """Why the kills ended early: one was refused, or did not reach its stage in time."""
     is_interrupted: bool = False
 
-    @property
-    def failure(self) -> str:
-        """The word for a run that has not gone as planned: "failed" or "interrupted". It is "" for
-        any other run."""
-        if self.error is not None:
-            return "failed"
-        return "interrupted" if self.is_interrupted else ""
-
 
 class FailoverStageStats(msgspec.Struct, frozen=True):
     """The median and the worst time from a kill to one failover stage, over several kills."""
@@ -158,12 +167,13 @@ def execute_plan(
     on_step: Callable[[Failover | LeaderAheadResult], None] = lambda _: None,
     should_stop: Callable[[], bool] = lambda: False,
     before_kill: Callable[[], None] = lambda: None,
+    on_kill: Callable[[list[int]], None] = lambda _: None,
 ) -> KillResult:
     """Carry out the kills of the plan.
 
     `on_step` gets the failover of each kill, or each step with `pauses_followers`. `should_stop`
     says whether the caller wants no more kills. `before_kill` is called before each kill that
-    is followed."""
+    is followed, and `on_kill` gets its processes as soon as they have got the signal."""
     result = KillResult()
     timeout_ms = plan.step_timeout_ms(cluster_file)
     unnoticed_ms = plan.detection_delay_ms(cluster_file)
@@ -184,7 +194,7 @@ def execute_plan(
             return result
         with connections.connect() as event_client:
             runner = FailoverRunner(
-                connections.control, event_client, connections.bus_client, should_stop
+                connections.control, event_client, connections.bus_client, should_stop, on_kill
             )
             rng = random.Random(plan.seed)
 
@@ -265,7 +275,7 @@ def _repeat_kills(
             plan.loses_power,
             is_silent=plan.is_silent,
         )
-        failover = runner.kill_and_follow(command, stage, stage_ms)
+        failover = runner.kill_and_follow(command, stage, stage_ms, plan.wipe_permit)
         yield failover
         if not has_reached_stage(failover, plan.until) or number + 1 == plan.times:
             return

@@ -18,8 +18,10 @@ from kcluster.core.coordinators.id_partitioning import partition_of
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import KclusterError, NotFound
 from kcluster.observe.kill_prediction import predict_kill
+from kcluster.observe.snapshot import ReplicaStatus
 from kcluster.observe.timeline.partitions import STATES, OutageState
 from kcluster.observe.topic_impact import explain_conditions, is_users_topic
+from kcluster.supervisor_client.process_commands import require_only_brokers_to_wipe
 
 
 class PredictedOutage(msgspec.Struct, frozen=True, kw_only=True):
@@ -37,6 +39,8 @@ class KillForecast(msgspec.Struct, frozen=True, kw_only=True):
 
     ids: list[int]
     """The processes that would be killed, with the ids that are shown to users."""
+    wipes: bool
+    """Whether their directories would be emptied."""
     outages: list[PredictedOutage]
     groups: list[str] | None
     """The groups that could not commit; None if the groups cannot be listed."""
@@ -50,6 +54,8 @@ def forecast_kill(
     """Return the processes that the first kill of the plan would hit, and what would follow. Raises
     UsageError if the plan selects no process, or the metadata cannot be read."""
     ids = plan.selector.resolve(connections, ALIVE, random.Random(plan.seed))
+    if plan.wipes:
+        require_only_brokers_to_wipe(ids)
     image = connections.metadata_image()
     snapshot = connections.snapshot()
     if unknown := set(ids) - {COORDINATOR, *(broker.id for broker in snapshot.brokers)}:
@@ -70,9 +76,9 @@ def forecast_kill(
     at_risk = [
         partition
         for partition in snapshot.partitions
-        if plan.loses_power and partition.isr and set(ids).issuperset(partition.isr + partition.elr)
-        if partition.leader_replica.log_end != partition.leader_replica.log_start
-        if int(setting_of(partition.topic, "flush.messages")) != 1
+        if plan.loses_files and partition.isr and set(ids).issuperset(partition.isr + partition.elr)
+        if _may_have_records(partition.leader_replica)
+        if plan.wipes or int(setting_of(partition.topic, "flush.messages")) != 1
     ]
     lossy = {partition.tp for partition in at_risk + prediction.unclean}
     if plan.pauses_followers:  # The leader acknowledges writes with acks=1 that no follower gets.
@@ -81,6 +87,7 @@ def forecast_kill(
     stopped = {partition.tp for partition, _ in prediction.outages}
     forecast = KillForecast(
         ids=[process_id_for_json(id, first_id) for id in ids],
+        wipes=plan.wipes,
         outages=outages,
         groups=_groups_that_depend_on(stopped, connections, image),
         possible_losses=[
@@ -88,6 +95,11 @@ def forecast_kill(
         ],
     )
     return ids, forecast
+
+
+def _may_have_records(replica: ReplicaStatus) -> bool:
+    """A broker that is paused does not report its log."""
+    return replica.log_end is None or replica.log_end != replica.log_start
 
 
 def _groups_that_depend_on(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Final
 
 from msgspec.structs import replace
@@ -27,13 +28,18 @@ class LossWatch:
         self._before = self._request_report()
 
     def find_new(self) -> LedgerReport:
-        """Return the report with only the losses that are new since the watch was created."""
+        """Return the report with only the losses and acknowledgements that are new since the watch
+        was created."""
         before = self._before
         if before.unknown:
-            return replace(before, losses=[])
+            return replace(before, losses=[], acknowledged={})
         after = self._request_report()
         if after.begun_ns == before.begun_ns:
-            return replace(after, losses=subtract_losses(after.losses, before.losses))
+            return replace(
+                after,
+                losses=subtract_losses(after.losses, before.losses),
+                acknowledged=dict(Counter(after.acknowledged) - Counter(before.acknowledged)),
+            )
         return replace(after, unknown=after.unknown or "the cluster was restored or started again")
 
     def find_new_after_failover(self, *, waits_only_for_acks_1: bool = False) -> LedgerReport:

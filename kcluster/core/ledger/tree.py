@@ -120,6 +120,15 @@ class LeadershipTree:
         ]
 
     @property
+    def acknowledged_count(self) -> int:
+        """How many records the leaders have acknowledged. Each of the two sums can be too high:
+        two rows count a batch that was sent again after a failover, and the ranges include the
+        markers of transactions."""
+        of_rows = sum(row.acknowledged_count for row in self._rows)
+        leaders = (self._nodes[row.leader_epoch] for row in self._rows)
+        return min(of_rows, sum(len(node.acknowledged) for node in leaders))
+
+    @property
     def has_records(self) -> bool:
         """Whether the newest leader has acknowledged records, which the next one could lack."""
         return any(

@@ -412,7 +412,7 @@ class OutageTimeline:
                     causes.append((outage, trace.before))
                     outage.add(event)
                     if trace.leader == NO_LEADER:
-                        served_ns, _ = self._partitions.last_service(tp)
+                        served_ns = self._partitions.last_service_ns(tp)
                         outage.without_leader.begin(tp, served_ns)
                 for outage in self.recent if trace.leader != NO_LEADER else ():
                     if outage.without_leader.end(tp, at_ns):

@@ -184,18 +184,17 @@ class PartitionTimeline:
                 return False
         return True
 
-    def last_service(self, tp: TopicPartition) -> tuple[int, set[int]]:
-        """Return until when a leader had served the partition before its last change, and the ISR
-        at that time. The controller learns of a death only after the session timeout, or after its
-        own restart."""
+    def last_service_ns(self, tp: TopicPartition) -> int:
+        """Return until when a leader had served the partition before its last change. The
+        controller learns of a death only after the session timeout, or after its own restart."""
         until_ns = self._states[tp][-1].begin_ns
         for state in reversed(self._states[tp]):
             if state.leader is not None and state.leader != NO_LEADER:
                 absent_ns = self._processes.absent_since_ns(state.leader, until_ns)
                 if absent_ns > state.begin_ns:
-                    return absent_ns, set(state.isr or ())
+                    return absent_ns
             until_ns = state.begin_ns or until_ns
-        return until_ns, set(self._states[tp][0].isr or ())
+        return until_ns
 
     def outages(self, partitions: Iterable[PartitionStatus], end_ns: int) -> list[PartitionOutage]:
         """Return all outages of partitions that agree with the timeline, also ordinary failovers.

@@ -28,7 +28,12 @@ from kcluster.processes.supervisor.installation import InstallationWatch
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.snapshots import SnapshotCommands
 from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
-from kcluster.supervisor_client.process_commands import format_process_command, process_names
+from kcluster.supervisor_client.process_commands import (
+    format_process_command,
+    new_command_id,
+    process_names,
+    require_only_brokers_to_wipe,
+)
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.faults import DiskFault, LinkFault
@@ -84,6 +89,9 @@ class CommandHandler:
         supervisor = self._supervisor
         if supervisor.phase == "stopping" and not isinstance(command, c.Describe | c.Down):
             raise NotRunning("the cluster is being stopped", "", self._command_hint("up"))
+        wipes = isinstance(command, c.KillAndWipe)
+        if isinstance(command, c.KillAndWipe):
+            command = command.kill
         if ids := getattr(command, "ids", None):
             ids = [bus_address_of_id(id, supervisor.processes) for id in ids]
             self._check_ids_exist([*ids, *getattr(command, "paused", ())])
@@ -97,7 +105,7 @@ class CommandHandler:
             case FindLosses():
                 return await supervisor.losses.read_all()
             case c.Kill():
-                return await self._kill_processes(command)
+                return await self._kill_processes(command, wipes=wipes)
             case c.Start():
                 return await self._start_processes(command)
             case c.Stop():
@@ -200,13 +208,16 @@ class CommandHandler:
             broker_session_ms=cluster.broker_session_ms,
             losses=losses,
             unknown_losses=supervisor.losses.unknown,
+            struck_topics=dict(supervisor.faults.struck_topics),
         )
 
     # --- commands -------------------------------------------------------------------------
 
-    async def _kill_processes(self, command: c.Kill) -> c.Done:
+    async def _kill_processes(self, command: c.Kill, *, wipes: bool) -> c.Done:
         supervisor = self._supervisor
         processes = supervisor.processes
+        if wipes:
+            require_only_brokers_to_wipe(command.ids)
         self._require_running(command.ids)
         if command.loses_power:
             self._require_disk_faults_enabled()
@@ -214,26 +225,28 @@ class CommandHandler:
             why = "no process reacts to the exit of the coordinator"
             hint = self._command_hint("kill-broker --coordinator")
             raise InvalidInput("only a broker can be killed silently", why, hint)
+        command_id = command.command_id or new_command_id()
+        command = msgspec.structs.replace(command, command_id=command_id)
         paused = [processes[id] for id in command.paused if processes[id].state == "running"]
         if not paused:
-            return await self._signal_processes(command)
+            return await self._signal_processes(command, wipes=wipes)
         # The kernel accepts messages for a paused process. Without the fault, the process would
         # read these messages when it goes on, up to the notice that their sender has died.
         link = LinkFault(command.ids, [peer.id for peer in paused], is_one_way=True, drop=True)
-        fault = supervisor.faults.activate(link, None)
+        fault = supervisor.faults.activate(link, None, command_id)
         try:
             await supervisor.faults.await_confirmation()
             for process in paused:
                 if process.state == "running":
-                    supervisor.pause(process, None, is_for_kill=True)
+                    supervisor.pause(process, None, command_id, is_for_kill=True)
             await asyncio.sleep(command.paused_ms / 1000)
-            return await self._signal_processes(command)
+            return await self._signal_processes(command, wipes=wipes)
         finally:
             supervisor.faults.end([fault.number], e.FaultEnded, "ended with the kill")
             for process in paused:
                 self._resume_if_paused(process)
 
-    async def _signal_processes(self, command: c.Kill) -> c.Done:
+    async def _signal_processes(self, command: c.Kill, *, wipes: bool) -> c.Done:
         supervisor = self._supervisor
         processes = supervisor.processes
         is_deadly = command.signal in DEADLY
@@ -245,23 +258,35 @@ class CommandHandler:
             process.ends_silently |= command.is_silent and id != COORDINATOR
             if command.loses_power:
                 supervisor.schedule_power_loss(process)
+            if wipes and is_deadly:
+                supervisor.schedule_wipe(process)
             events.append(_process_event("signalled", process))
             supervisor.signal(process, command.signal)
             name = signal.Signals(command.signal).name
-            signalled = e.Signalled(signal=name, power_loss=command.loses_power)
+            signalled = e.Signalled(
+                signal=name, power_loss=command.loses_power, command_id=command.command_id
+            )
             supervisor.record_event(signalled, f"{name} sent", process, events[-1].monotonic_ns)
             if is_deadly and command.signal != signal.SIGKILL:
                 self._resume_if_paused(process)  # A paused process handles no other signal.
         if not is_deadly:
             return c.Done(command.ids, events)
         deadline = monotonic_ms() + command.timeout_ms
-        for id in command.ids:
+        exits: dict[int, c.ProcessEvent] = {}
+        errors: list[str] = []
+
+        async def finish_kill(id: int) -> None:
             if await supervisor.wait_for_exit([id], deadline):
-                events.append(_exit_event(processes[id]))
-                await supervisor.await_power_loss(id)
+                exits[id] = _exit_event(processes[id])
+                errors.extend(await supervisor.await_file_changes([id]))
                 if command.restart_after_ms is not None:
                     supervisor.restart_later(id, command.restart_after_ms)
-        return c.Done(command.ids, events)
+
+        await asyncio.gather(*map(finish_kill, command.ids))
+        if wipes and errors:
+            what = "a killed broker was not wiped completely"
+            raise UsageError(what, "; ".join(errors), self._command_hint("status"))
+        return c.Done(command.ids, events + [exits[id] for id in command.ids if id in exits])
 
     async def _start_processes(self, command: c.Start) -> c.Done:
         supervisor = self._supervisor
@@ -332,12 +357,13 @@ class CommandHandler:
         for process in processes:
             supervisor.cancel_restart(process.id)
             supervisor.mark_stopped(process)
+        asked = e.Asked(is_repair=is_repair, command_id=command.command_id or new_command_id())
         for process in alive:
             process.commanded_end = "stopped"
             self._resume_if_paused(process)
             events.append(_process_event("asked", process))
             # The event comes first: `kcluster why` looks for the cause before its effects.
-            supervisor.record_event(e.Asked(is_repair=is_repair), "stop requested", process)
+            supervisor.record_event(asked, "stop requested", process)
             supervisor.request_stop(process, controlled=True)
         killed = []
         if await self._await_exits(alive, monotonic_ms() + command.timeout_ms):
@@ -372,8 +398,9 @@ class CommandHandler:
 
     def _pause_processes(self, command: c.Pause) -> c.Done:
         processes = self._require_running(command.ids)
+        command_id = new_command_id()
         for process in processes:
-            self._supervisor.pause(process, command.for_ms)
+            self._supervisor.pause(process, command.for_ms, command_id)
         return c.Done(command.ids, [_process_event("paused", process) for process in processes])
 
     def _resume_processes(self, command: c.Resume) -> c.Done:

@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import time
 from bisect import insort
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -93,6 +94,8 @@ class LossMonitor:
         """By topic id and partition."""
         self._deleted_topic_ids: set[str] = set()
         """The deleted topics that are still among `_topics`."""
+        self._acknowledged_in_deleted: Counter[str] = Counter()
+        """How many records the other deleted topics have acknowledged, by their names."""
         self._groups: dict[tuple[str, int], set[str]] = {}
         """By the topic id and the partition of `__consumer_offsets`."""
         self._stale: dict[_Partition, None] = {}
@@ -169,9 +172,13 @@ class LossMonitor:
             for partition in ([] if self.unknown else self._partitions())
             if partition.found.has_records and not self._is_leading(partition.entries[-1])
         ]
+        acknowledged = self._acknowledged_in_deleted.copy()
+        for partition in self._partitions():
+            acknowledged[partition.found.tp.topic] += partition.found.acknowledged_count
         return LedgerReport(
             begun_ns=self._begun_ns,
             losses=self._losses_of(list(self._lossy)),
+            acknowledged={topic: count for topic, count in acknowledged.items() if count},
             unchecked=sorted(partition.found.tp for partition in unchecked),
             has_unchecked_acks_1=any(
                 newest.acknowledged_end > newest.committed_end
@@ -274,6 +281,7 @@ class LossMonitor:
                 self._groups.setdefault((topic_id, note.partition), set()).add(note.name)
             case DeletedTopic():
                 self._deleted_topic_ids.add(topic_id)
+                self._stale |= dict.fromkeys(self._topics.get(topic_id, {}).values())
 
     def _add_row(self, broker: int, row: Row) -> None:
         values = row.read()
@@ -351,6 +359,8 @@ class LossMonitor:
             for partition in self._topics.pop(topic_id, {}).values():
                 for entry in partition.entries:
                     self._deposed.pop(entry, None)
+                found = partition.found
+                self._acknowledged_in_deleted[found.tp.topic] += found.acknowledged_count
                 partition.entries = []
                 partition.is_deleted = True
-                partition.found.losses = [it for it in partition.found.losses if it.is_certain]
+                found.losses = [it for it in found.losses if it.is_certain]

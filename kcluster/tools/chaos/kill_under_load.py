@@ -26,6 +26,7 @@ from kcluster.observe.diagnosis.problems import steps_for_processes
 from kcluster.observe.diagnosis.texts import format_steps
 from kcluster.supervisor_client.cluster_file import ClusterFile
 from kcluster.supervisor_client.process_commands import process_names
+from kcluster.tools.chaos.load.client_thread import without_wait_warnings
 from kcluster.tools.chaos.load.load import BROKEN_SETTLE_S, CheckedLoad, LoadPlan
 from kcluster.tools.chaos.load.plan import LoadTask
 from kcluster.tools.chaos.load.topic_choice import OTHER_TOPIC, NoSubstituteTopic, choose_topic
@@ -103,6 +104,12 @@ class KillCheck:
             load.give_up_on_recovery()
         load.prepare()
         self._read_outlook()  # The partitions of a new topic have leaders only now.
+        with without_wait_warnings():
+            return self._kill_under_load(load, kill)
+
+    def _kill_under_load(
+        self, load: CheckedLoad, kill: Callable[[], KillResult]
+    ) -> tuple[KillResult, LoadReport]:
         load.start()
         sends = load.count_sends()
         clock.wait_until(

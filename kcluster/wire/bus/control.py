@@ -122,6 +122,10 @@ class Refused(msgspec.Struct, frozen=True, tag=True):
         return UsageError.kind_of(self.exit_code)(self.what, self.why, self.hint)
 
 
+INVALID_COMMAND = "the supervisor received an invalid command"
+"""`Refused.what` for a command that the supervisor does not know. All releases use these words."""
+
+
 class Running(msgspec.Struct, frozen=True, tag=True):
     """The cluster runs already. `differences` lists where it differs from the request."""
 
@@ -169,6 +173,19 @@ class Kill(msgspec.Struct, frozen=True, tag=True):
     is_silent: bool = False
     """Whether the supervisor does not tell the other processes that the brokers have exited. Only
     with SIGKILL."""
+    command_id: str = ""
+    """A command of the user that sends several requests gives all of them the same id, so that
+    their events count as one fault. Otherwise the supervisor chooses the id."""
+
+
+class KillAndWipe(msgspec.Struct, frozen=True, tag=True):
+    """Kill brokers, and empty their directories when they have exited. The response is that of
+    `kill`, and comes when the directories are empty.
+
+    It is no field of `Kill`, because an older supervisor ignores a field that it does not know, but
+    refuses a command."""
+
+    kill: Kill
 
 
 class Start(msgspec.Struct, frozen=True, tag=True):
@@ -188,6 +205,8 @@ class Stop(msgspec.Struct, frozen=True, tag=True):
 
     ids: list[int]
     timeout_ms: int = 30_000
+    command_id: str = ""
+    """As in `Kill`."""
 
 
 class Restart(msgspec.Struct, frozen=True, tag=True):
@@ -315,7 +334,7 @@ OrdinaryCommand = (
 )
 """The commands that a client may send without a `DeletionPermit`."""
 
-Command = OrdinaryCommand | RestoreSnapshot
+Command = OrdinaryCommand | RestoreSnapshot | KillAndWipe
 
 
 class ProcessInfo(msgspec.Struct, frozen=True):
@@ -410,6 +429,9 @@ class Description(msgspec.Struct, frozen=True, tag=True):
     """The losses of the existing topics since the cluster was started or restored."""
     unknown_losses: str = NO_LEDGER
     """Why there may be further losses; empty if the ledger is complete."""
+    struck_topics: dict[str, int] = {}
+    """By topic name, a number that rises whenever a request fault strikes that topic. It stays when
+    the fault ends. At most STRUCK_TOPICS_MAX topics are kept, those that were struck last."""
 
     @property
     def like_kafka(self) -> str:

@@ -68,6 +68,9 @@ class LedgerReport(msgspec.Struct, frozen=True, tag=True, kw_only=True):
     """The monotonic time at which the ledger began. A start or a restore begins another one."""
     losses: list[Loss] = []
     """The losses since then, including the certain ones of deleted topics."""
+    acknowledged: dict[str, int] = {}
+    """How many records were acknowledged since then, by the name of their topic. This includes
+    deleted topics, and leaves out those without any."""
     unchecked: list[TopicPartition] = []
     """The partitions with acknowledged records whose newest leader no longer leads or runs. Only
     their next leader will show whether it has these records."""

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import ExitStack, closing
 from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
 
+from kcluster.basics.clock import wait_until
 from kcluster.basics.partitions import OFFSETS_TOPIC
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.cluster.operations import impact
@@ -17,14 +19,18 @@ from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import TOPIC_RESOURCE
 from kcluster.errors import NotRunning
 from kcluster.observe.impact_texts import describe_impact
-from kcluster.processes.datadir.journal import Journal
+from kcluster.processes.datadir import journal_follower
+from kcluster.processes.datadir.journal import Journal, read_events
+from kcluster.tools.chaos.reports.run_report import RunReport
+from kcluster.tools.chaos.reports.run_texts import compose_report
+from kcluster.tools.chaos.reports.verdict import judge
 from kcluster.wire.bus.losses import NO_LEDGER, LedgerReport
 from tests.support.observe.descriptions import described, image_of
 from tests.support.observe.fake_journal import NOON_MS, FakeJournal
 from tests.support.observe.fake_ledger import FakeLedger, acknowledge, id_of
 
 RETRIES = "these times do not include the retries of clients"
-NOTHING = "no other topic had more than an ordinary failover"
+NOTHING = "no topic had more than an ordinary failover"
 
 
 class Run:
@@ -39,6 +45,8 @@ class Run:
         self.connections = Mock()
         self.connections.control.describe = lambda: self.description
         self.connections.control.find_losses = self.ledger.report
+        self.resources = ExitStack()
+        self.resources.callback(self.ledger.close)
         self._logs = directory / "logs"
         self._logs.mkdir()
         clock = Mock(
@@ -89,24 +97,47 @@ class Run:
 
     def begin(self) -> None:
         self._watch = impact.ImpactWatch(self.connections)
+        self.resources.callback(self._watch.close)
 
     def write_journal(self) -> None:
         journal = Journal(self._logs, first_id=1)
         journal.append([event for event in self.journal.events if event.seq >= journal.next_seq])
         journal.close()
 
+    def write_journal_with_rotations(self) -> None:
+        """Write each event to a file of its own, and let the watch see that file."""
+        follower = self._watch._journal
+
+        def has_seen_last_file() -> bool:
+            files = list(follower._files)
+            return bool(files) and files[-1].is_same_as(follower._paths[-1].stat())
+
+        with closing(Journal(self._logs, first_id=1, file_bytes=1)) as journal:
+            for event in self.journal.events:
+                journal.append([event])
+                assert wait_until(has_seen_last_file, 10, 0.001)
+
     def end(self, at=10_000, max_outage_ms=None) -> list[str]:
         self.write_journal()
         self.now_ms = at
         self.impact = self._watch.examine(["load"], max_outage_ms)
-        return [line.text for line in describe_impact(self.impact, has_own_topic=True)]
+        return [line.text for line in describe_impact(self.impact)]
+
+    @property
+    def verdict(self) -> str:
+        return judge(RunReport(other_topics=self.impact)).name
+
+    @property
+    def details(self) -> list[str]:
+        """The lines below the table of the report."""
+        return [line.text for line in compose_report(RunReport(other_topics=self.impact)).details]
 
 
 @pytest.fixture
 def run(tmp_path, monkeypatch) -> Iterator[Run]:
     run = Run(tmp_path, monkeypatch)
-    yield run
-    run.ledger.close()
+    with run.resources:
+        yield run
 
 
 def lose_only_replica(run: Run, topic: str, begin: int, end: int, index: int = 0) -> None:
@@ -123,7 +154,8 @@ def test_an_ordinary_failover_and_the_own_topic_are_left_out(run, cause, fenced_
     run.decide(fenced_at, "orders", 2, [2, 3], cause)
     run.decide(fenced_at, "orders", 2, [2, 3], cause, index=1)
     run.decide(fenced_at, "load", -1, [], cause)
-    assert run.end() == [NOTHING if cause == "died" else f"{NOTHING}, of up to 3.0 s"]
+    assert run.end() == []
+    assert run.details == [NOTHING if cause == "died" else f"{NOTHING}, of up to 3.0 s"]
 
 
 def test_outages_count_from_the_kill_and_the_longest_comes_first(run) -> None:
@@ -144,9 +176,7 @@ def test_outages_count_from_the_kill_and_the_longest_comes_first(run) -> None:
         run.end()[0]
         == f"payments-0 and payments-1 took no writes for up to 6.6 s: {why} this to 3.0 s"
     )
-    assert [
-        line.text for line in describe_impact(run.impact, has_own_topic=True, is_wide=True)
-    ] == [
+    assert [line.text for line in describe_impact(run.impact, is_wide=True)] == [
         f"payments-0 waited for a dead member of the ISR for 3.0 s, {refused}",
         f"payments-1 had no leader for 3.0 s, {refused}",
         "orders-0 had no leader for 6.0 s: only 1 replica; a replication factor of 2 would have"
@@ -210,8 +240,8 @@ def test_an_outage_fails_only_beyond_the_limit(run, max_outage_ms, verdict) -> N
     run.create("orders", [1])
     run.begin()
     lose_only_replica(run, "orders", 1_000, 2_000)
-    run.end()
-    assert replace(run.impact, max_outage_ms=max_outage_ms).verdict == verdict
+    run.end(max_outage_ms=max_outage_ms)
+    assert run.verdict == verdict
 
 
 @pytest.mark.parametrize("topic", ["orders", "load"])
@@ -223,8 +253,9 @@ def test_the_limit_applies_to_an_ordinary_failover_and_to_the_own_topic(
     run.begin()
     run.journal.killed(1_000, 1)
     run.decide(4_000, topic, 2, [2, 3], "session expired")
-    [line, *_] = run.end(max_outage_ms=max_outage_ms)
-    assert run.impact.verdict == verdict
+    run.end(max_outage_ms=max_outage_ms)
+    [line, *_] = run.details
+    assert run.verdict == verdict
     assert line.startswith(f"{topic}-0 had no leader for 3.0 s") == (verdict == "outage")
 
 
@@ -271,7 +302,7 @@ def test_the_result_is_unknown_without_all_events(run, missing) -> None:
     if missing == "the supervisor":
         run.connections.control.describe = Mock(side_effect=NotRunning("it has exited", "", ""))
     [line] = run.end()
-    assert line.startswith("it is unknown whether other topics had outages")
+    assert line.startswith("it is unknown whether topics had outages")
 
 
 def test_an_injected_fault_limits_the_claim(run) -> None:
@@ -279,7 +310,8 @@ def test_an_injected_fault_limits_the_claim(run) -> None:
     run.begin()
     run.journal.faulty(1_000, 1, "1-2")
     [line] = run.end()
-    assert line.startswith(f"{NOTHING}; only leaders and ISRs were examined")
+    assert line.startswith("only leaders and ISRs were examined")
+    assert run.details == [NOTHING, line]
 
 
 def test_a_thousand_different_outages_make_a_short_report(run) -> None:
@@ -291,9 +323,7 @@ def test_a_thousand_different_outages_make_a_short_report(run) -> None:
     assert len(run.impact.outages) == 1_000
     assert lines[0].startswith("1,000 partitions of wide took no writes for up to 21.0 s")
     assert lines[1:] == [RETRIES]
-    wide = " ".join(
-        line.text for line in describe_impact(run.impact, has_own_topic=True, is_wide=True)
-    )
+    wide = " ".join(line.text for line in describe_impact(run.impact, is_wide=True))
     assert wide.count("wide-") == 1_000
 
 
@@ -310,7 +340,47 @@ def test_a_resumed_leader_serves_only_when_it_is_confirmed(run, is_coordinator_d
         assert run.end()[0].startswith("orders-0 had no leader for 9.0 s (not over yet)")
     else:
         run.journal.by(6_005, 1, t.BrokerConfirmed(1))
-        assert run.end() == [NOTHING]
+        assert run.end() == []
+
+
+def test_each_topic_has_its_longest_ordinary_failover(run) -> None:
+    run.create("orders", [1, 2, 3], [1, 3, 2])
+    run.create("load", [1, 2, 3])
+    run.create("spared", [2, 3])
+    run.begin()
+    run.journal.killed(1_000, 1)
+    run.decide(1_010, "orders", 2, [2, 3], "died")
+    run.decide(1_020, "orders", 3, [3, 2], "died", index=1)
+    run.decide(1_030, "load", 2, [2, 3], "died")
+    run.end()
+    assert run.impact.failover_ms == {"orders": 20, "load": 30}
+    assert run.impact.longest_failover_ms == 20, "the own topic does not count"
+
+
+def test_only_topics_of_the_user_that_were_struck_during_the_run_are_listed(run) -> None:
+    run.description = replace(run.description, struck_topics={"before": 1, "again": 2})
+    run.begin()
+    numbers = {"before": 1, "again": 3, "new": 4, "load": 5, OFFSETS_TOPIC: 6}
+    run.description = replace(run.description, struck_topics=numbers)
+    run.end()
+    assert (run.impact.struck_topics, run.verdict) == (["again", "new"], "ok")
+    run.end(max_outage_ms=1_000)
+    assert run.verdict == "incomplete"
+
+
+def test_outages_are_known_although_the_journal_has_deleted_their_events(
+    run, tmp_path, monkeypatch
+) -> None:
+    monkeypatch.setattr(journal_follower, "POLL_S", 0.001)
+    run.create("orders", [1])
+    run.begin()
+    for begin in (1_000, 3_000, 5_000):
+        lose_only_replica(run, "orders", begin, begin + 1_000)
+    run.write_journal_with_rotations()
+    assert len(list(read_events(tmp_path / "logs"))) < len(run.journal.events)
+    run.end(max_outage_ms=1_000)
+    assert [outage.duration_ms for outage in run.impact.outages] == [1_000] * 3
+    assert (run.impact.unknown, run.verdict) == ("", "ok")
 
 
 # --- losses -------------------------------------------------------------------------------
@@ -323,6 +393,31 @@ def lose_power(run: Run, topic: str, leader_end: int, partition: int = 0) -> Non
     run.ledger.start(1)
     kept = range(leader_end)
     run.ledger.lead(1, 2, found=kept, parent=0, source="lossy", topic=topic, partition=partition)
+
+
+def test_only_records_that_were_acknowledged_during_the_run_are_counted(run) -> None:
+    orders = run.ledger.lead(1, 0)
+    acknowledge(orders, range(10))
+    acknowledge(run.ledger.lead(1, 0, topic="idle"), range(10))
+    run.begin()
+    acknowledge(orders, range(10, 35))
+    acknowledge(run.ledger.lead(2, 0, partition=1), range(5))
+    acknowledge(run.ledger.lead(2, 0, topic="load"), range(100))
+    run.end()
+    assert run.impact.acknowledged == {"orders": 30}
+
+
+def test_the_outages_of_a_deleted_topic_are_unknown(run) -> None:
+    run.begin()
+    acknowledge(run.ledger.lead(1, 0), range(10))
+    run.ledger.delete("orders")
+    for topic in ("orders", "unused"):
+        run.journal.coordinator(1_000, t.TopicDeleted(topic))
+    run.end()
+    assert (run.impact.acknowledged, run.impact.deleted_topics) == ({"orders": 10}, ["orders"])
+    assert run.verdict == "ok"
+    run.end(max_outage_ms=1_000)
+    assert run.verdict == "incomplete"
 
 
 def test_losses_come_first_and_a_certain_one_before_a_possible_one(run) -> None:
@@ -340,7 +435,7 @@ def test_losses_come_first_and_a_certain_one_before_a_possible_one(run) -> None:
         "orders-0 may have lost acknowledged records",
         "orders-0 had no leader for 1.0 s",
     ]
-    assert run.impact.verdict == "lost"
+    assert run.verdict == "lost"
 
 
 @pytest.mark.parametrize("is_deleted", [False, True])
@@ -359,7 +454,7 @@ def test_only_a_loss_of_the_user_fails_a_run(run, topic, leader_end, records, ve
     if is_deleted:
         run.ledger.delete(topic)
     run.end()
-    assert ([loss.records for loss in run.impact.losses], run.impact.verdict) == (records, verdict)
+    assert ([loss.records for loss in run.impact.losses], run.verdict) == (records, verdict)
 
 
 @pytest.mark.parametrize(("leader_end", "offsets"), [(70, []), (50, [(50, 69)])])
@@ -371,7 +466,7 @@ def test_a_loss_from_before_the_run_is_none_of_the_run(run, leader_end, offsets)
     run.ledger.lead(2, 3, found=range(leader_end), parent=0, source="lossy")
     run.end()
     assert [(loss.first_offset, loss.last_offset) for loss in run.impact.losses] == offsets
-    assert run.impact.verdict == ("lost" if offsets else "ok")
+    assert run.verdict == ("lost" if offsets else "ok")
 
 
 def test_a_loss_is_certain_although_events_are_missing(run) -> None:
@@ -382,7 +477,7 @@ def test_a_loss_is_certain_although_events_are_missing(run) -> None:
     acknowledge(run.ledger.lead(1, 0), range(10), acks=1)
     run.ledger.lead(2, 1)
     assert run.end()[0].endswith("had not copied; acks=all would have prevented this")
-    assert (run.impact.verdict, run.impact.unknown) == ("lost", impact.MISSING_EVENTS)
+    assert (run.verdict, run.impact.unknown) == ("lost", impact.MISSING_EVENTS)
 
 
 def test_lost_commits_name_their_groups_and_fail_no_run(run) -> None:
@@ -390,9 +485,9 @@ def test_lost_commits_name_their_groups_and_fail_no_run(run) -> None:
     run.ledger.writers[1].add_notes([GroupName(id_of(OFFSETS_TOPIC), 0, "billing")])
     lose_power(run, OFFSETS_TOPIC, 30)
     run.end()
-    [line] = describe_impact(run.impact, has_own_topic=True)
+    [line] = describe_impact(run.impact)
     assert line.text.startswith("group billing may have lost commits, because __consumer_offsets")
-    assert (line.mark, run.impact.verdict) == ("warning", "ok")
+    assert (line.mark, run.verdict) == ("warning", "ok")
 
 
 @pytest.mark.parametrize(("comes_back", "waited_ms"), [(False, 0), (True, 10_000)])
@@ -407,7 +502,7 @@ def test_records_without_a_running_leader_are_not_checked(run, comes_back, waite
     ]
     run.description = replace(run.description, processes=processes)
     assert run.end(at=0) == ["not checked for lost records, because no leader runs: orders-0"]
-    assert (run.impact.verdict, run.now_ms) == ("incomplete", waited_ms)
+    assert (run.verdict, run.now_ms) == ("incomplete", waited_ms)
 
 
 @pytest.mark.parametrize(("has_run", "verdict"), [(False, "ok"), (True, "incomplete")])
@@ -427,7 +522,7 @@ def test_a_partition_that_was_down_during_the_whole_run_needs_no_check(run, has_
     run.begin()
     describe_stopped(incarnation=2 if has_run else 1)
     run.end()
-    assert run.impact.verdict == verdict
+    assert run.verdict == verdict
 
 
 @pytest.mark.parametrize("cause", ["restore", "deleted ledger", "earlier release", "no supervisor"])
@@ -444,4 +539,5 @@ def test_unknown_losses_make_a_run_incomplete(run, cause: str) -> None:
         control.find_losses = Mock(side_effect=NotRunning("it has exited", "", ""))
     [line] = run.end()
     assert line.startswith("it is unknown whether acknowledged records are lost, because")
-    assert (run.impact.verdict, run.impact.are_losses_known) == ("incomplete", False)
+    assert (run.verdict, run.impact.are_losses_known) == ("incomplete", False)
+    assert run.impact.acknowledged is None

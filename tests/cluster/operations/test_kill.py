@@ -23,7 +23,9 @@ class FakeFailover:
         self._after_ms = iter(fenced_after_ms)
         self._stuck = stuck
 
-    def kill_and_follow(self, command: c.Kill, until: str, timeout_ms: int) -> Failover:
+    def kill_and_follow(
+        self, command: c.Kill, until: str, timeout_ms: int, wipe_permit: object
+    ) -> Failover:
         self.commands.append(command)
         journal = FakeJournal()
         failover = begun(command.ids, image(leaders=(3,)), journal)

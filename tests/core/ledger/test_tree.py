@@ -68,6 +68,13 @@ def test_a_repeated_batch_that_was_deleted_before_the_start_is_no_loss() -> None
     assert lost(first) == lost(first, leader(5, 3, range(3, 6))) == []
 
 
+def test_a_record_counts_once_however_often_it_is_acknowledged() -> None:
+    first = leader(0, -1, range(0), range(10))
+    assert tree_of(first, leader(1, 0, range(15), range(5, 20))).acknowledged_count == 20
+    with_markers = leader(0, -1, range(0), range(10), range(11, 21))
+    assert tree_of(with_markers).acknowledged_count == 20
+
+
 def test_an_empty_log_loses_all_that_no_leader_has_deleted() -> None:
     first = leader(0, -1, range(0), range(100), deleted_end=40)
     assert lost(first, leader(1)) == [(0, range(40, 100))]

@@ -337,6 +337,7 @@ def test_kill_broker(shell: Shell) -> None:
     shell.run("kcluster status --wait-healthy")
     shell.example("kcluster kill-broker 2 --power-loss --restart-after 1s", "broker 2")
     shell.run("kcluster repair")
+    shell.example("kcluster kill-broker 2 --wipe --wait recovered", "recovered")
     shell.example("kcluster kill-broker --leader-of orders-0 --pause-followers", "killed")
     shell.run("kcluster repair")
     shell.example("kcluster why orders-0 --since 10m", "SIGKILL by kill-broker")
@@ -407,6 +408,9 @@ def test_load(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     shell.example("kcluster load --duration 30s --rate 5000 -g readers", "lost", {"30s": "2s"})
     shell.example("kcluster load --transactions --producers 3", "lost")
     shell.example("kcluster load --share --readers 4 --partitions 2", "lost")
+    monkeypatch.setenv("GITHUB_STEP_SUMMARY", "summary.md")
+    shell.example('kcluster chaos report -o markdown >> "$GITHUB_STEP_SUMMARY"', "^$")
+    shell.run("cat summary.md", "acknowledged")
     shell.example("kcluster chaos report -o html > verdict.html", "^$")
     shell.example("kcluster chaos report -o junit > verdict.xml", "^$")
     shell.run("grep '<html' verdict.html; grep '<testsuite' verdict.xml")
@@ -430,8 +434,12 @@ def test_chaos(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     )
     shell.example("kcluster chaos run kill-leader --like-kafka 4.3 -- ./my-service", "lost")
     shell.example("kcluster chaos run split --duration 1m --seed 7", "lost", {"1m": "4s"})
-    monkeypatch.setenv("KCLUSTER_CHAOS_RUN_DURATION", "4s")
-    shell.example("kcluster chaos run kill-leader", "lost")
+    shell.write_program(
+        "my-service",
+        "until kcluster events --broker 3 --type process | grep SIGKILL; do sleep 0.5; done\n"
+        "kcluster status --wait-healthy",
+    )
+    shell.example("kcluster chaos run kill-each -o markdown -- ./my-service --once", "lost")
 
 
 @pytest.mark.extended

@@ -226,7 +226,8 @@ def test_ctrl_c_ends_repeated_kills_with_their_report(cluster: LiveCluster) -> N
     process.send_signal(signal.SIGINT)
     rest, errors = process.communicate(timeout=COMMAND_S)
     assert process.returncode == 130
-    assert rest.splitlines()[0] == "1 of 9 kills, --seed 1"
+    assert rest.splitlines()[0].endswith("; the run was interrupted")
+    assert "1 of 9 kills, --seed 1" in rest.splitlines()
     assert "to choose the same brokers again: --seed 1" in errors
     assert "Traceback" not in errors
 

@@ -26,7 +26,7 @@ GENERAL_OPTIONS = {
 CHOOSING_OPTIONS = {
     *("--all", "--random", "--seed", "--coordinator", "--leader-of", "--followers-of"),
     *("--coordinator-of", "--topic", "--partition", "--client-id", "--share", "--first"),
-    *("--times", "--interval", "--for"),
+    *("--times", "--interval", "--for", "--rack"),
 }
 """These options choose what a fault hits, how often and how long, but not what it does."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import shlex
 import sys
@@ -47,16 +48,30 @@ def test_a_program_runs_while_a_scenario_breaks_its_cluster(
     assert result.returncode == 3, result.stderr
     report = json.loads(result.stdout)
     assert "this line is no JSON" in result.stderr
-    assert (report["verdict"], report["lost"], report["load"]["topic"]) == (
-        "ok",
-        0,
-        "kcluster-chaos",
-    )
-    assert report["acknowledged"] > 100
-    [note] = [note for note in report["notes"] if "theirs" in note]
-    assert "all replicas are equal" in note
+    assert (report["verdict"], report["load_verdict"], report["lost"]) == ("failed", "ok", 0)
+    assert report["load"]["topic"] == "kcluster-chaos" and report["acknowledged"] > 100
+    [row] = [row for row in report["topics"] if row["topic"] == "theirs"]
+    assert (row["acknowledged"], row["lost"]) == (20, 0)
     assert report["program_exit_code"] == 3
-    assert report["program_warnings"] == [] and "kcluster test-app" in report["scope"]
+    assert (report["damaged_topics"], report["program_warnings"]) == ({}, [])
+
+
+@pytest.mark.extended
+def test_kill_each_lasts_until_its_last_broker_has_recovered(live_home: object) -> None:
+    result = kcluster("chaos", "run", "kill-each", "-n", "4", "-o", "json")
+    assert result.returncode == 0, result.stdout + result.stderr
+    report = json.loads(result.stdout)
+    kills = report["course"]["faults"]
+    assert [kill["target"] for kill in kills] == ["1", "2", "3", "4"]
+    assert all(first["end_ms"] <= second["begin_ms"] for first, second in itertools.pairwise(kills))
+    assert 0 <= report["load"]["seconds"] * 1000 - kills[-1]["end_ms"] < 10_000
+
+
+@pytest.mark.extended
+def test_kill_each_is_incomplete_if_its_program_ends_too_early(live_home: object) -> None:
+    result = kcluster("chaos", "run", "kill-each", "--min-faults", "0", "--", "true")
+    assert result.returncode == 10, result.stdout + result.stderr
+    assert "2, 3 in kill-broker {each}" in result.stdout
 
 
 WRITES_UNTIL_ELECTION = """
@@ -113,8 +128,9 @@ def test_a_program_cannot_escape_the_scenario_with_kcluster_run(live_home: objec
 @pytest.mark.long
 def test_a_program_that_ends_before_the_first_fault_does_not_pass(live_home: object) -> None:
     result = kcluster("chaos", "run", "kill-leader", "--min-faults", "1", "--", "true")
-    first = "warning: no fault was triggered while the program ran, but --min-faults is 1\n"
-    assert result.returncode == 10 and result.stdout.startswith(first), result.stderr
+    first = result.stdout.partition("\n")[0]
+    assert result.returncode == 10 and first.startswith("! your topics: "), result.stderr
+    assert first.endswith("no fault was triggered while the program ran, but --min-faults is 1")
     assert kcluster("chaos", "report").stdout.startswith(first)
 
 
@@ -135,7 +151,7 @@ def test_heals_failed_steps_and_the_restart_after_a_fault_do_not_count(
     program = f"until {describe} >/dev/null 2>&1; do :; done"
     result = kcluster("chaos", "run", str(scenario), "--min-faults", "1", "--", "sh", "-c", program)
     assert result.returncode == 0, result.stderr
-    assert result.stdout.startswith("1 fault was triggered while the program ran\n")
+    assert result.stdout.splitlines()[1] == "1 fault was triggered while the program ran"
 
 
 @pytest.mark.extended
@@ -192,7 +208,7 @@ def test_a_run_whose_steps_are_wrong_is_incomplete(
     scenario.write_text(f'duration = "2s"\n[load]\nrate = 50\n[[steps]]\nat = "0s"\n{steps}')
     result = kcluster("chaos", "run", str(scenario))
     assert result.returncode == 10, result.stderr
-    assert failure in result.stdout.splitlines()[-1]
+    assert failure in result.stdout.splitlines()[0]
 
 
 @pytest.mark.extended
@@ -213,10 +229,10 @@ def test_a_step_whose_time_never_comes_is_named(tmp_path: Path, live_home: objec
     late = '[[steps]]\nat = "1h"\nrun = "kill-broker 1"\n'
     scenario.write_text(f'duration = "2s"\n[load]\nrate = 5\n{late}')
     result = kcluster("chaos", "run", str(scenario))
-    assert result.returncode == 10 and "none was due" in result.stdout.splitlines()[-1]
+    assert result.returncode == 10 and "no step was due" in result.stdout.splitlines()[0]
     options = "--duration", "1h", "--min-faults", "0"
     result = kcluster("chaos", "run", str(scenario), *options, "--", "true")
-    assert result.returncode == 0 and "not due before the end of the run: 1" in result.stderr
+    assert result.returncode == 0 and "not due before the end of the run: 1" in result.stdout
 
 
 @pytest.mark.long

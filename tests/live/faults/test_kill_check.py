@@ -24,6 +24,7 @@ pytestmark = [
 ]
 
 COUNTS = "lost 0  duplicated 0  reordered 0  diverged 0"
+TOTALS = "your topics: 0 records acknowledged during the run, 0 lost"
 
 
 @pytest.fixture
@@ -54,12 +55,14 @@ def follow_hint(text: str, before: str) -> None:
 def test_the_report_begins_with_the_verdict_and_names_the_new_leaders(cluster: Cluster) -> None:
     orders = cluster.topic("orders", num_partitions=1)
     result = kill(cluster, "--leader-of orders-0 --restart-after 2s --check")
-    verdict, other_topics, counts = result.stdout.splitlines()
-    pattern = r"✓ nothing lost in topic load: ([\d,]+) records through 1 kill; writers .*"
+    verdict, faults, _, row, other_topics, *of_load = result.stdout.splitlines()
+    pattern = rf"✓ {TOTALS}; topic load: ([\d,]+) records acknowledged, none of them lost"
     match = re.fullmatch(pattern, verdict)
     assert match is not None, result.stdout
     assert int(match[1].replace(",", "")) > 2_000, "it has written while the broker was down"
-    assert (result.returncode, counts) == (0, COUNTS)
+    assert (result.returncode, faults) == (0, "1 fault was triggered during the run")
+    assert row.split()[:5] == ["load", "(kcluster's", "load)", match[1], "0"]
+    assert f"  {COUNTS}" in of_load
     assert other_topics == "no other topic had more than an ordinary failover"
     assert re.search(r"new leaders.*orders-0", result.stderr)
     assert "only to its own topic, load" in result.stderr
@@ -71,7 +74,7 @@ def test_the_check_stays_out_of_a_users_topic(cluster: Cluster) -> None:
     load.send("truck 1")
     result = kill(cluster, "--leader-of load-0 --restart-after 100ms --check")
     assert result.returncode == 0
-    assert result.stdout.startswith("✓ nothing lost in topic kcluster-load: ")
+    assert result.stdout.startswith(f"✓ {TOTALS}; topic kcluster-load: ")
     assert "so the load uses topic kcluster-load" in result.stderr
     stored = json.loads(kcluster("chaos", "report", "-c", cluster.name, "-o", "json").stdout)
     assert stored["load"]["topic"] == "kcluster-load"
@@ -80,8 +83,9 @@ def test_the_check_stays_out_of_a_users_topic(cluster: Cluster) -> None:
 
 
 def test_the_wide_report_has_all_figures(cluster: Cluster) -> None:
-    lines = kill(cluster, "2 --restart-after 100ms --check -o wide").stdout.splitlines()
-    beginnings = ["kill 1 of 1", "✓ nothing lost", "1 kill", "1 fault", "sent ", COUNTS, "18 of 18"]
+    text = kill(cluster, "2 --restart-after 100ms --check -o wide").stdout
+    lines = [line.lstrip() for line in text.splitlines()]
+    beginnings = ["kill 1 of 1", "✓ your topics", "1 kill", "1 fault", "sent ", COUNTS, "18 of 18"]
     beginnings += ["time to acknowledge", "longest time", "time without service for writers"]
     assert [b for b in beginnings if not any(line.startswith(b) for line in lines)] == []
 
@@ -107,9 +111,9 @@ def test_the_check_does_not_wait_for_replicas_that_nothing_brings_back(
 ) -> None:
     result = kill(cluster, f"{victims} --check --timeout 1h")
     assert result.returncode == 10
-    assert result.stdout.startswith("! incomplete")
+    assert re.match("! your topics: .*; incomplete: ", result.stdout)
     assert "could not be read" not in result.stdout
-    assert "and gave up" in result.stdout
+    assert re.search(r"  (failed|unknown) [1-9]", result.stdout), "the writers gave up records"
     follow_hint(result.stderr, "nothing will bring back enough replicas")
     cluster.wait_for_isr()
 
@@ -117,21 +121,24 @@ def test_the_check_does_not_wait_for_replicas_that_nothing_brings_back(
 def test_a_dead_follower_that_stays_in_the_isr_is_no_pass(cluster: Cluster) -> None:
     cluster.topic("load", num_partitions=1)
     result = kill(cluster, "--coordinator --followers-of load-0 --check")
-    assert (result.returncode, result.stdout[:12]) == (10, "! incomplete")
+    assert result.returncode == 10
+    assert re.match("! your topics: .*; incomplete: ", result.stdout)
 
 
 def test_kills_that_end_early_are_counted_in_the_verdict(cluster: Cluster) -> None:
     result = kill(cluster, "2 --times 2 --interval 0 --restart-after 2s --check")
     assert result.returncode == 1
-    assert result.stdout.startswith("! failed, but nothing lost")
-    assert "through 1 of 2 kills" in result.stdout
+    verdict, faults, *_ = result.stdout.splitlines()
+    assert re.match(f"✗ {TOTALS}; .* none of them lost; kill 2 of 2 has failed", verdict)
+    assert faults == "1 fault was triggered during the run"
     assert "error: kill 2 of 2 has failed" in result.stderr
     assert result.stderr.endswith("try: the same command with --wait recovered\n")
 
 
 def test_a_step_that_times_out_is_no_pass_and_its_error_is_up_to_date(cluster: Cluster) -> None:
     result = kill(cluster, "2 --wait recovered --timeout 1s --restart-after 2s --check")
-    assert (result.returncode, result.stdout[:8]) == (124, "! failed")
+    assert result.returncode == 124
+    assert re.match("✗ your topics: .*; the step 'recovered' was not reached", result.stdout)
     error = result.stderr.partition("error: ")[2]
     assert error.startswith("the step 'recovered' was not reached within 1s")
     assert "broker 2" not in error and "start-broker" not in error
@@ -193,7 +200,7 @@ def test_ctrl_c_ends_the_wait_for_a_restart_without_a_pass(cluster: Cluster) -> 
         process.send_signal(signal.SIGINT)
         result = json.loads(process.communicate(timeout=COMMAND_S)[0])
     assert (process.returncode, result["is_interrupted"]) == (130, True)
-    assert result["check"]["verdict"] == "incomplete"
+    assert (result["verdict"], result["check"]["load_verdict"]) == ("interrupted", "incomplete")
 
 
 def test_a_kill_that_cannot_affect_the_topic_of_the_check_is_no_pass(cluster: Cluster) -> None:
@@ -203,7 +210,7 @@ def test_a_kill_that_cannot_affect_the_topic_of_the_check_is_no_pass(cluster: Cl
     result = kill(cluster, line)
     assert result.returncode == 10
     topic_id = partition.topic_id
-    follow_hint(result.stderr, "has no replica on")
+    follow_hint(result.stdout, "has no replica on")
     assert [partition.topic_id for partition in cluster.status().partitions] == [topic_id]
     assert kill(cluster, line).returncode == 0
 

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.cli.reports.verdict import exit_code
 from kcluster.errors import UsageError
 from kcluster.observe.process_causes import UNKNOWN
 from kcluster.supervisor_client.cleanup import clean_up_logs
@@ -21,6 +20,7 @@ from kcluster.tools.chaos.load_checks.transactions import ABORTED
 from kcluster.tools.chaos.reports.report import LoadReport
 from kcluster.wire.records.batches import Record, build_batch, iter_batches, read_records
 from tests.support import commands
+from tests.support.chaos.reports import exit_code_of
 from tests.support.live import killing, planted
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.load_faults import (
@@ -113,7 +113,7 @@ def test_a_load_on_a_sound_cluster_finds_everything_on_every_replica(cluster: Li
     assert report["polled"] >= report["sent"]
     assert 0 < report["p50_ms"] <= report["p99_ms"]
     assert len(report["replicas"]) == 18
-    assert report["faults_struck"] == 0 and "while the load ran" in report["warning"]
+    assert report["faults_struck"] == 0 and "no fault was triggered" in report["warning"]
     for partition in range(6):
         ends = {
             (replica["records"], replica["end_offset"])
@@ -125,13 +125,14 @@ def test_a_load_on_a_sound_cluster_finds_everything_on_every_replica(cluster: Li
     assert scanned == 3 * report["sent"]
     assert sum(report["course"]["samples"]["acknowledged"]) == report["sent"]
     published = list_loads(cluster.name)[-1]
-    assert published.command.startswith("kcluster load --topic load-sound")
+    assert published.command.startswith("kcluster load ") and "load-sound" in published.command
     assert published.verdict is not None
     assert published.verdict.acknowledged == report["acknowledged"]
 
     report_result = kcluster("chaos", "report", "-c", cluster.name, "-o", "json")
     assert report_result == (0, text)
     code, text = kcluster("chaos", "report", "-c", cluster.name)
+    assert text.startswith("warning: no fault was triggered during the run")
     assert "every acknowledged record is there once, and in order" in text
     assert "--producers 2" in text.splitlines()[-1]
 
@@ -173,7 +174,7 @@ def test_records_that_expire_unread_leave_the_verdict_incomplete(cluster: LiveCl
     checked_load.stop_and_drain()
     clean_up_logs(cluster.control, cluster.servers, [checked_load.plan.topic])
     report = checked_load.check_and_report()
-    assert (report.verdict, exit_code(report.verdict)) == ("incomplete", 10)
+    assert (report.verdict, exit_code_of(report)) == ("incomplete", 10)
     assert f"{report.expired:,} records could not be checked" in report.notes[0]
 
 
@@ -269,7 +270,7 @@ def test_a_loss_that_was_planted_in_every_replica_is_found(
 
     with altered(checked_load, cluster, [1, 2, 3], lose):
         report = checked_load.check_and_report()
-    assert (report.verdict, exit_code(report.verdict), report.lost) == ("violated", 11, 1)
+    assert (report.verdict, exit_code_of(report), report.lost) == ("violated", 11, 1)
     assert found(report) == {"lost-write": 1}
     assert "on brokers 1, 2 and 3" in report.anomalies["lost-write"].examples[0]
     assert checked_load.check_and_report().verdict == "ok"
@@ -302,7 +303,7 @@ def test_a_replica_that_was_cut_short_is_found(cluster: LiveCluster, topic: str)
         report = checked_load.check_and_report()
     finally:
         path.write_bytes(content)
-    assert (report.verdict, exit_code(report.verdict)) == ("violated", 11)
+    assert (report.verdict, exit_code_of(report)) == ("violated", 11)
     assert report.lost == header.record_count
     assert found(report) == {"lost-write": report.lost, "diverged-logs": 1}
     assert "on broker 3" in report.anomalies["lost-write"].examples[0]
@@ -362,7 +363,7 @@ def test_transactions_are_committed_in_full_while_brokers_are_killed(
     outcomes = checked_load._transaction_histories[0].outcomes
     outcomes[outcomes.index(OK)] = ABORTED
     report = checked_load.check_and_report()
-    assert (report.verdict, exit_code(report.verdict)) == ("violated", 11)
+    assert (report.verdict, exit_code_of(report)) == ("violated", 11)
     assert set(found(report)) == {"aborted-read"}
 
 
@@ -375,7 +376,7 @@ def test_bugs_of_the_brokers_are_found(own_cluster: Callable[..., LiveCluster]) 
         await_acknowledgements(checked_load, 100)
     checked_load.stop_and_drain()
     report = checked_load.check_and_report()
-    assert (report.verdict, exit_code(report.verdict)) == ("violated", 11)
+    assert (report.verdict, exit_code_of(report)) == ("violated", 11)
     assert report.lost > 1 and report.duplicated > 1 and report.reordered > 0
     assert {(finding.anomaly, finding.partition) for finding in report.findings} == {
         ("lost-write", planted.LOSS),
@@ -423,7 +424,7 @@ def test_acks_1_loses_what_only_a_killed_leader_had(cluster: LiveCluster, topic:
     checked_load.stop_and_drain()
     report = checked_load.check_and_report()
     assert killed > 0
-    assert (report.verdict, exit_code(report.verdict)) == ("lost", 11)
+    assert (report.verdict, exit_code_of(report)) == ("lost", 11)
     assert report.lost > 100
     assert found(report) == {"lost-write": report.lost}
     assert not report.anomalies["lost-write"].is_promised
@@ -451,7 +452,7 @@ def test_an_unclean_election_loses_records_and_is_named(cluster: LiveCluster) ->
     cluster.heal()
     checked_load.stop_and_drain()
     report = checked_load.check_and_report()
-    assert (report.verdict, exit_code(report.verdict)) == ("lost", 11)
+    assert (report.verdict, exit_code_of(report)) == ("lost", 11)
     assert not any(anomaly.is_promised for anomaly in report.anomalies.values()), report.anomalies
     for finding in report.findings:
         assert "was elected without being in sync (epoch 0 to 2)" in finding.causes[0]
@@ -470,7 +471,7 @@ def test_a_load_whose_whole_cluster_dies_is_judged_by_what_it_left(
     )
     checked_load.stop_and_drain()
     report = checked_load.check_and_report()
-    assert (report.verdict, exit_code(report.verdict)) == ("incomplete", 10), report
+    assert (report.verdict, exit_code_of(report)) == ("incomplete", 10), report
     assert "no broker could be reached in 0.5 s" in report.notes
     assert report.unknown > 0
     assert [replica.is_in_sync for replica in report.replicas] == [False] * 3
@@ -484,6 +485,6 @@ def test_a_replica_that_stays_away_is_said(cluster: LiveCluster, topic: str) -> 
     await_acknowledgements(checked_load, 500)
     checked_load.stop_and_drain()
     report = checked_load.check_and_report()
-    assert (report.verdict, exit_code(report.verdict), report.lost) == ("incomplete", 10, 0)
+    assert (report.verdict, exit_code_of(report), report.lost) == ("incomplete", 10, 0)
     assert any("ISR [1, 2] of [1, 2, 3]" in note for note in report.notes), report.notes
     assert [replica.is_in_sync for replica in report.replicas] == [True, True, False]

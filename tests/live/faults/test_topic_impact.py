@@ -30,24 +30,24 @@ def cluster(live_home: object) -> Iterator[Cluster]:
         assert started.topic("orders").records() == started.topic("payments").records() == []
 
 
-def assert_names_only_orders(lines: list[str]) -> None:
-    match = re.fullmatch(OUTAGE, lines[0])
-    assert match is not None, lines
+def assert_names_only_orders(report: str) -> None:
+    """Only that topic has a row beside the load, and the lines below the table explain it."""
+    verdict, _, _, orders, load, outage, note, heading, *_ = report.splitlines()
+    assert verdict.startswith("✓ ") and "(kcluster's load)" in load, report
+    match = re.fullmatch(OUTAGE, outage)
+    assert match is not None, report
     assert 1 <= float(match[1]) < 10
-    assert lines[1] == NOTE
+    cells = re.split(" {2,}", orders.rstrip())
+    assert cells == ["orders", "0", "0", f"{match[1]} s", "only 1 replica"]
+    assert (note, heading) == (NOTE, "kcluster's load:")
 
 
 def test_the_check_lists_the_outage_between_its_verdict_and_its_counts(cluster: Cluster) -> None:
-    verdict, *lines, counts = ok(*KILL.split(), "--check", "-c", cluster.name).splitlines()
-    assert verdict.startswith("✓ ") and counts.startswith("lost 0 ")
-    assert_names_only_orders(lines)
-    assert len(lines) == 2
+    assert_names_only_orders(ok(*KILL.split(), "--check", "-c", cluster.name))
 
 
 def test_a_chaos_run_lists_the_outage(cluster: Cluster, tmp_path: Path) -> None:
     scenario = tmp_path / "mine.toml"
     scenario.write_text(f'[[steps]]\nwhen = "the load is writing"\nrun = "{KILL}"')
     text = ok("chaos", "run", str(scenario), "--duration", "3s", "-c", cluster.name)
-    lines = text.splitlines()
-    [index] = [index for index, line in enumerate(lines) if line.startswith("! ")]
-    assert_names_only_orders(lines[index:])
+    assert_names_only_orders(text)

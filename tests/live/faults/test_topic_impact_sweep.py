@@ -327,15 +327,16 @@ def test_the_advice_prevents_the_loss_after_an_unclean_election(sweep: Sweep) ->
 
 
 def kill_with_text(sweep: Sweep, kill: Kill) -> tuple[list[str], Json, float]:
-    """Return the lines between the verdict and the counts, the JSON of the same run, and the time
-    from the end of the last outage to the end of the command."""
+    """Return the lines between the table and the figures of the load, the JSON of the same run, and
+    the time from the end of the last outage to the end of the command."""
     text = ok("kill-broker", *kill.line.split(), "-c", sweep.cluster.name)
     ended_ms = time.time() * 1000
     impact = json.loads(ok("chaos", "report", "-c", sweep.cluster.name, "-o", "json"))[
         "other_topics"
     ]
-    _, *lines, counts = text.splitlines()
-    assert counts.startswith("lost 0 "), text
+    report, _, of_load = text.partition("kcluster's load:\n")
+    assert "\n  lost 0 " in of_load, text
+    lines = report[report.index("\n! ") + 1 :].splitlines()
     recovered_ms = max(outage["began_ms"] + outage["duration_ms"] for outage in impact["outages"])
     return lines, impact, (ended_ms - recovered_ms) / 1000
 

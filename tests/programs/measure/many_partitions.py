@@ -40,6 +40,7 @@ from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect
 from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan
+from kcluster.tools.chaos.reports.run_report import RunReport
 from kcluster.wire.bus import control as c
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kcluster.wire.messages.create_partitions import (
@@ -257,7 +258,7 @@ def main() -> None:
         report = load.check_and_report()
     figures["report"] = json.loads(msgspec.json.encode(report))
     print(json.dumps(figures))
-    sys.exit(exit_code(report.verdict))
+    sys.exit(exit_code(RunReport.from_load(report)))
 
 
 if __name__ == "__main__":

@@ -51,7 +51,10 @@ VARIANTS = {
 }
 """Further forms of these kinds, and commands that mend a part. Only the sequences have them."""
 
-TEMPLATES = KINDS | VARIANTS
+WIPE = {"wipe": "kill-broker {broker} --wipe"}
+"""Only chosen cases have this fault."""
+
+TEMPLATES = KINDS | VARIANTS | WIPE
 SEEDS = range(1, 1 + 2 * len(VARIANTS))
 
 
@@ -87,9 +90,9 @@ class Case:
     @property
     def safe_topics(self) -> list[str]:
         """The topics that must keep all acknowledged records. A log survives any kill, and a topic
-        survives a power failure of fewer brokers than min.insync.replicas (C1, C2)."""
-        without_power = {fault.process for fault in self.faults if fault.kind == "power"}
-        count = len(without_power - {COORDINATOR})
+        survives a power failure or a wipe of fewer brokers than min.insync.replicas (C1, C2)."""
+        damaged = {fault.process for fault in self.faults if fault.kind in ("power", "wipe")}
+        count = len(damaged - {COORDINATOR})
         is_safe = {"one": count < 1, "three": count < 2 and not self.needs_unclean_election}
         return [topic for topic in is_safe if is_safe[topic]]
 
@@ -133,7 +136,7 @@ def sequences() -> Iterator[Case]:
     for seed, last_kind in zip(SEEDS, itertools.cycle(VARIANTS)):
         random = Random(seed)
         kinds = [random.choice(list(KINDS))]
-        kinds += [*random.choices(list(TEMPLATES), k=random.randint(1, 4)), last_kind]
+        kinds += [*random.choices(list(KINDS | VARIANTS), k=random.randint(1, 4)), last_kind]
         faults = tuple(random.choice(faults_of(kind, BROKERS)) for kind in kinds)
         yield Case(faults, is_patient=random.random() < 0.5)
 
@@ -144,6 +147,8 @@ ALL_KILLED = parse_faults("kill_1 kill_2 kill_3")
 CHOSEN = [
     Case(parse_faults("kill_1 kill_2 kill_3 start_1")),
     Case(parse_faults("power_1 power_2 power_3 power_coordinator")),
+    Case(parse_faults("wipe_1 kill_2")),
+    Case(parse_faults("kill_coordinator wipe_2")),
     Case(parse_faults("disk_coordinator restart_2")),
     Case(parse_faults("kill_coordinator pause_1 resume_1"), is_patient=True),
     Case(parse_faults("kill_2"), unable_to_start=("2",)),

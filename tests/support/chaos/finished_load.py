@@ -148,7 +148,7 @@ class MadeUpLoad:
             is_settled=self.is_drained and all(end.is_in_sync for end in self.ends),
         )
         admin = None if is_local else cast(Admin, SimpleNamespace(do=self._run_fetch))
-        return check_load(finished, admin, last_ms=NOON_MS + 2_000, has_program=False)
+        return check_load(finished, admin, last_ms=NOON_MS + 2_000)
 
     def _batches(self, broker: int, partition: int) -> list[bytes]:
         """Return the log of a replica, with one batch for each offset."""

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import xml.etree.ElementTree as ET
+
 import msgspec
 
+from kcluster.observe.topic_impact import TopicImpact
 from kcluster.tools.chaos.load.service_gaps import SHOWN_MAX, OutageSummary, ServiceGap
 from kcluster.tools.chaos.load.throughput_samples import INTERVALS_MAX, LoadSamples
 from kcluster.tools.chaos.load_checks.anomaly_causes import FINDINGS_MAX, AnomalyFinding
 from kcluster.tools.chaos.load_checks.fault_periods import FAULTS_MAX, FaultPeriod
 from kcluster.tools.chaos.load_checks.timeline_marks import SLOTS, TimelineMark
+from kcluster.tools.chaos.reports.junit import render_junit
 from kcluster.tools.chaos.reports.report import (
     AnomalyReport,
     LoadReport,
@@ -16,6 +20,8 @@ from kcluster.tools.chaos.reports.report import (
     LoadTimeline,
     ReplicaReport,
 )
+from kcluster.tools.chaos.reports.run_report import RunReport
+from kcluster.tools.chaos.reports.verdict import judge
 from tests.support.observe.fake_journal import NOON_MS
 
 HOSTILE = "<script>alert(1)</script>\"'&\x00\x1b[31m\u202e]]>"
@@ -145,3 +151,27 @@ def largest(text: str) -> LoadReport:
         readers_waited=OutageSummary(99_000, 900, 5_000, waits),
         course=timeline,
     )
+
+
+def run_with(load: LoadReport, **fields: object) -> RunReport:
+    """Return the report of a run with this load, in which no other topic was written to."""
+    report = msgspec.structs.replace(
+        RunReport.from_load(load), other_topics=TopicImpact(acknowledged={})
+    )
+    return msgspec.structs.replace(report, **fields)
+
+
+def exit_code_of(load: LoadReport) -> int:
+    """Return the exit code of `kcluster load` with this result."""
+    return judge(RunReport.from_load(load)).exit_code
+
+
+def failed_cases(report: RunReport) -> dict[str, ET.Element]:
+    """Return the failure or the error of each JUnit case that has one, by the name of the case."""
+    cases = ET.fromstring(render_junit(report)).iter("testcase")
+    return {
+        case.attrib["name"]: element
+        for case in cases
+        for element in case
+        if element.tag in ("failure", "error")
+    }

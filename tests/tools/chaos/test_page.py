@@ -5,6 +5,8 @@ from html.parser import HTMLParser
 import pytest
 
 from kcluster.tools.chaos.reports import html_page
+from kcluster.tools.chaos.reports.report import LoadReport
+from kcluster.tools.chaos.reports.run_report import RunReport
 from tests.support.chaos.reports import HOSTILE, largest, lost, small
 
 VOID = {"meta"}
@@ -41,15 +43,19 @@ class Page(HTMLParser):
         self.texts.append(data)
 
 
+def page_of(load: LoadReport) -> str:
+    return html_page.render_html(RunReport.from_load(load))
+
+
 def test_a_page_names_what_was_lost_and_why() -> None:
-    texts = Page(html_page.render_html(lost())).texts
+    texts = Page(page_of(lost())).texts
     for message in ("A guarantee was broken", "orders-0, offset 7 lost", "broker 3 was elected"):
         assert message in texts
 
 
 @pytest.mark.extended
 def test_text_of_clients_stays_text() -> None:
-    page = Page(html_page.render_html(largest(HOSTILE)))
+    page = Page(page_of(largest(HOSTILE)))
     assert page.tags.isdisjoint({"script", "link", "img", "iframe", "a"})
     assert not any(name.startswith("on") or name in ("src", "href") for name in page.attributes)
     escaped = (
@@ -59,7 +65,7 @@ def test_text_of_clients_stays_text() -> None:
 
 
 def test_a_page_loads_nothing() -> None:
-    document = html_page.render_html(largest("orders-0"))
+    document = page_of(largest("orders-0"))
     assert "default-src 'none'" in document
     assert "url(" not in document and "@import" not in document
     assert document.count("http") == document.count('xmlns="http://www.w3.org/2000/svg"') + 1
@@ -67,8 +73,8 @@ def test_a_page_loads_nothing() -> None:
 
 @pytest.mark.parametrize("text", ["orders-0: leader 1 → 2, epoch 6 → 7", "&" * 10_000])
 def test_the_size_of_a_page_has_a_limit(text: str) -> None:
-    assert len(html_page.render_html(largest(text)).encode()) < html_page.SIZE_MAX
+    assert len(page_of(largest(text)).encode()) < html_page.SIZE_MAX
 
 
 def test_a_report_of_an_earlier_release_has_a_page_without_a_time_line() -> None:
-    assert "svg" not in Page(html_page.render_html(small("incomplete"))).tags
+    assert "svg" not in Page(page_of(small("incomplete"))).tags

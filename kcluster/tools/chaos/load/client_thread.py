@@ -2,13 +2,33 @@
 
 from __future__ import annotations
 
+import logging
 import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import ClassVar
 
+from kcluster.client.runners.driver import LOGGER
 from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.tools.chaos.load.record_generator import RecordGenerator
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
+
+
+@contextmanager
+def without_wait_warnings() -> Iterator[None]:
+    """Within the context, the clients of this process do not log why they wait. A run has asked for
+    its outages, and its report says how long they took."""
+
+    def drop(_record: logging.LogRecord) -> bool:
+        return False
+
+    logger = logging.getLogger(LOGGER)
+    logger.addFilter(drop)
+    try:
+        yield
+    finally:
+        logger.removeFilter(drop)
 
 
 @dataclass(eq=False, repr=False, kw_only=True)

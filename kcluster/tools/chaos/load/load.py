@@ -21,6 +21,8 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from kcluster.basics import clock
 from kcluster.basics.clock import wall_ms
 from kcluster.basics.wording import join_truncated
@@ -35,14 +37,15 @@ from kcluster.tools.chaos.load.plan import LoadPlan
 from kcluster.tools.chaos.load.reader import LoadReader
 from kcluster.tools.chaos.load.record_generator import RecordGenerator
 from kcluster.tools.chaos.load.send_outcomes import OK, LoadMetrics, SentRecords
-from kcluster.tools.chaos.load.status_files import LoadPhase, LoadStatusPublisher
+from kcluster.tools.chaos.load.status_files import LoadPhase, LoadStatusPublisher, PublishedVerdict
 from kcluster.tools.chaos.load.topic import AGAIN_S, LoadTopic
 from kcluster.tools.chaos.load.transaction_writer import TransactionWriter
 from kcluster.tools.chaos.load.writer import NonTransactionalWriter
 from kcluster.tools.chaos.load_checks.load import FinalPartitionState, FinishedLoad, check_load
 from kcluster.tools.chaos.load_checks.transactions import TransactionHistory
-from kcluster.tools.chaos.reports import last_verdict
 from kcluster.tools.chaos.reports.report import LoadFigures, LoadReport, LoadSettings
+from kcluster.tools.chaos.reports.run_report import RunReport
+from kcluster.tools.chaos.reports.verdict import judge
 
 if TYPE_CHECKING:
     from kcluster.tools.chaos.load.share_deliveries import PartitionDeliveries
@@ -116,7 +119,6 @@ class CheckedLoad:
     def prepare(self) -> None:
         """Create the topic if it does not exist. Raises UsageError if that fails."""
         plan = self.plan
-        last_verdict.discard_report(self._cluster if self._is_local else None)
         with connect_admin(self._target) as admin:
             partitions = self._topic.create_if_missing(admin, plan)
             begins = self._topic.end_offsets_when_ready(admin, partitions)
@@ -471,14 +473,12 @@ class CheckedLoad:
 
     # --- the result
 
-    def check_and_report(
-        self, over_ms: int | None = None, *, has_program: bool = False, is_final: bool = True
-    ) -> LoadReport:
+    def check_and_report(self, over_ms: int | None = None, *, is_final: bool = True) -> LoadReport:
         """Read every replica, and compare it with the sent records.
 
         The report lists replicas that could not be read. It counts the faults until the wall clock
-        time `over_ms`, by default until the end of the writing. A caller that may still change the
-        verdict passes `is_final=False`, and calls `publish_verdict` itself.
+        time `over_ms`, by default until the end of the writing. A caller with further facts passes
+        `is_final=False`, and calls `publish_verdict` itself.
         """
         last_ms = self._stopped_ms if over_ms is None else over_ms
         finished = FinishedLoad(
@@ -503,17 +503,25 @@ class CheckedLoad:
         )
         for _ in range(READINGS_MAX):
             with contextlib.nullcontext() if self._is_local else self._open_admin(0) as admin:
-                report = check_load(finished, admin, last_ms, has_program=has_program)
+                report = check_load(finished, admin, last_ms)
             if report.verdict == "ok" or not self._update_log_starts():
                 break
         if is_final:
-            self.publish_verdict(report)
+            self.publish_verdict(RunReport.from_load(report))
         return report
 
-    def publish_verdict(self, report: LoadReport) -> None:
-        """Show the verdict in every TUI of the cluster."""
-        if self._publication is not None:
-            self._publication.publish_verdict(report)
+    def publish_verdict(self, report: RunReport) -> None:
+        """Show the verdict of the load's run in every TUI of the cluster."""
+        if self._publication is None:
+            return
+        verdict = judge(report)
+        published = msgspec.convert(report.of_load, PublishedVerdict, from_attributes=True)
+        if verdict.name != published.verdict:  # The figures of the load would not explain it.
+            reasons = [problem.text for problem in verdict.problems]
+            published = msgspec.structs.replace(
+                published, verdict=verdict.name, incomplete_reasons=reasons
+            )
+        self._publication.publish_verdict(published)
 
     def _update_log_starts(self) -> bool:
         """Ask for the log start offsets again, and return whether any of them has moved.

@@ -3,12 +3,24 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
     from kcluster.client.transport.connect import ConnectionTarget
 
 DEFAULT_TOPIC: Final = "load"
+
+
+class Bounds(NamedTuple):
+    """The inclusive range of a setting, for `kcluster load` and for the `[load]` of a scenario."""
+
+    low: int
+    high: int | None = None
+
+
+RATE: Final = Bounds(0)
+PRODUCERS: Final = Bounds(1, 100)
+READERS: Final = Bounds(0, 100)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,8 +48,6 @@ class LoadPlan:
     """Time limit of each wait at the end: for acknowledgements, for full ISRs, for the readers."""
     has_share_group: bool = False
     """The readers are the members of a new share group; `group` is not used."""
-    min_faults: int = 0
-    """The minimum number of faults during the load. With fewer, the verdict is not ok."""
     retention_bytes: int | None = None
     """For a new topic: its `retention.bytes`. Its segments are then small, and the brokers of a
     local cluster delete old ones while the load runs."""

@@ -31,6 +31,7 @@ from kcluster.tools.chaos.load.plan import LoadTask, TopicChosen
 from kcluster.tools.chaos.load.topic_choice import choose_topic
 from kcluster.tools.chaos.reports import last_verdict
 from kcluster.tools.chaos.reports.report import LoadFigures, LoadReport
+from kcluster.tools.chaos.reports.run_report import RunReport
 
 TICK_S: Final = 0.25
 """The time between two progress reports."""
@@ -53,6 +54,8 @@ def run_load(
 ) -> LoadReport:
     """Write until the duration is over or an interrupt arrives. Return the report, which is also
     stored for `kcluster chaos report`. Raises UsageError when the load cannot begin."""
+    local_cluster = task.cluster if task.bootstrap is None else None
+    last_verdict.discard_report(local_cluster)
     chosen = choose_topic(task)
     on_progress(chosen)
     if chosen.topic != task.plan.topic:
@@ -78,7 +81,7 @@ def run_load(
         load.stop_and_drain(down)
         on_progress("reading every replica")
         report = load.check_and_report()
-        if problem := last_verdict.save_report(report, task.cluster, task.bootstrap):
+        if problem := last_verdict.save_report(RunReport.from_load(report), local_cluster):
             on_progress(problem)
     return report
 

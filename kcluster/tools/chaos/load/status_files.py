@@ -60,14 +60,11 @@ class PublishedFinding(msgspec.Struct, frozen=True):
     causes: list[str]
 
 
-LoadVerdict: TypeAlias = Literal["ok", "violated", "lost", "outage", "incomplete", "untested"]
-"""`LoadReport.verdict` explains these words."""
-
-
 class PublishedVerdict(msgspec.Struct, frozen=True, kw_only=True):
     """The result of a load as the TUI shows it: some attributes of `LoadReport`."""
 
-    verdict: LoadVerdict
+    verdict: str
+    """The verdict of the whole run, which may be worse than that of the load."""
     acknowledged: int
     lost: int
     duplicated: int

@@ -25,7 +25,6 @@ from kcluster.errors import KclusterError, UsageError
 from kcluster.tools.chaos.load.plan import DEFAULT_TOPIC, LoadPlan, LoadTask, TopicChosen
 from kcluster.tools.chaos.load.record_generator import is_value_of_any_load
 from kcluster.tools.chaos.load.topic import BROKER_MS, LoadTopic
-from kcluster.tools.chaos.reports import last_verdict
 from kcluster.wire.records.batches import Record, read_record_chunks
 
 OTHER_TOPIC: Final = "kcluster-load"
@@ -47,7 +46,6 @@ def choose_topic(task: LoadTask, *, waits_for_leaders: bool = True) -> TopicChos
     if task.is_topic_chosen:
         return TopicChosen(plan.topic)
     cluster = task.cluster if task.bootstrap is None else None
-    last_verdict.discard_report(cluster)  # The run may fail from here on.
     foreign = f"topic {plan.topic} has records of another program"
     with connect_admin(task.target or ConnectionTarget(task.bootstrap, cluster)) as admin:
         if not _has_foreign_records(admin, plan, waits_for_leaders):

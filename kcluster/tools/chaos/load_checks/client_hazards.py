@@ -12,9 +12,7 @@ from __future__ import annotations
 import contextlib
 import threading
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final, Literal, Self, TypeAlias
-
-import msgspec
+from typing import TYPE_CHECKING, Final, Self
 
 from kcluster.basics import clock
 from kcluster.basics.partitions import TopicPartition
@@ -24,8 +22,9 @@ from kcluster.client_core.results import SHARE
 from kcluster.core.traces import PartitionsAdded, TopicDeleted
 from kcluster.errors import KclusterError
 from kcluster.observe.clients import client_text
-from kcluster.observe.event_traces import PowerLost, is_kind
+from kcluster.observe.event_traces import PowerLost, Wiped, is_kind
 from kcluster.observe.leaderships import is_unsafe_election
+from kcluster.tools.chaos.reports.run_report import Hazard
 from kcluster.wire.records.batches import read_records
 
 if TYPE_CHECKING:
@@ -47,19 +46,6 @@ BATCH_BYTES_MAX: Final = 64 << 20
 KEYS_S: Final = 5.0
 """After this time, no further keys are read."""
 HAZARDS_MAX: Final = 50
-
-
-HazardKind: TypeAlias = Literal[
-    "acks", "no-idempotence", "producer-per-record", "key-in-two-partitions", "commit-beyond-end",
-    "unchecked",
-]  # fmt: skip
-
-
-class Hazard(msgspec.Struct, frozen=True):
-    kind: HazardKind
-    """The kind is "unchecked" when the cluster did not let the search finish."""
-    topic: str
-    text: str
 
 
 class ProducerConnectionWatcher:
@@ -133,7 +119,7 @@ def _iter_hazards(cluster: Cluster, watch: ProducerConnectionWatcher | None) -> 
     admin = cluster._own_admin
     events = [event for event in cluster.events() if event.monotonic_ns // 1_000_000 >= since_ms]
     # A log that has lost committed records may end before an offset that was right.
-    if not any(is_kind(event, PowerLost) for event in events):
+    if not any(is_kind(event, PowerLost, Wiped) for event in events):
         cut = {event.topic for event in events if is_unsafe_election(event)}
         for hazard in _commits_beyond_the_end(admin):
             if hazard.topic not in cut and not (watch and hazard in watch.commits):

@@ -12,6 +12,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from msgspec.structs import replace
+
 from kcluster.basics.clock import format_time_of_day
 from kcluster.basics.entry_names import Entry
 from kcluster.basics.partitions import SHARE_STATE_TOPIC, TopicPartition
@@ -57,7 +59,6 @@ from kcluster.tools.chaos.reports.report import (
     ReplicaReport,
     ShareCounts,
     make_report,
-    with_fault_count,
 )
 
 if TYPE_CHECKING:
@@ -117,9 +118,7 @@ class FinishedLoad:
     is_settled: bool
 
 
-def check_load(
-    load: FinishedLoad, admin: Admin | None, last_ms: int, *, has_program: bool
-) -> LoadReport:
+def check_load(load: FinishedLoad, admin: Admin | None, last_ms: int) -> LoadReport:
     """Check a finished load for anomalies, and return its report.
 
     `admin` fetches the replicas of a cluster that is not local; it is None if no broker can be
@@ -202,8 +201,7 @@ def check_load(
     )
     if cluster is None:
         return report
-    injected = count_injected_faults(events, begun_ms, last_ms)
-    return with_fault_count(report, injected, plan.min_faults, has_program=has_program)
+    return replace(report, faults_struck=count_injected_faults(events, begun_ms, last_ms))
 
 
 def _check_replicas(

@@ -11,21 +11,19 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from kcluster.basics.wording import duration_text, pluralize
-from kcluster.observe.impact_texts import describe_impact
+from kcluster.observe.impact_texts import ImpactLine
 from kcluster.tools.chaos.load_checks.anomaly_causes import AnomalyFinding
 from kcluster.tools.chaos.load_checks.timeline_marks import REACTIONS
 from kcluster.tools.chaos.reports import chart
 from kcluster.tools.chaos.reports.escaping import escape_text
 from kcluster.tools.chaos.reports.report import LoadReport, LoadTimeline
+from kcluster.tools.chaos.reports.run_report import RunReport
+from kcluster.tools.chaos.reports.run_texts import compose_report
+from kcluster.tools.chaos.reports.topic_rows import COLUMNS
 from kcluster.tools.chaos.reports.wording import (
     anomaly_heading,
-    counts_prefix,
-    counts_scope_note,
-    fault_count_sentence,
-    few_faults_warning,
     gap_resolution_note,
     latency_scope_note,
-    other_topics_sentence,
     share_outcome_rows,
     sorted_anomalies,
     verdict_sentence,
@@ -48,6 +46,8 @@ TITLES: Final = {
     "violated": "A guarantee was broken",
     "lost": "Acknowledged records were lost",
     "outage": "An outage was too long",
+    "failed": "The run has failed",
+    "interrupted": "The run was interrupted",
     "incomplete": "Not everything could be checked",
     "untested": "Too few faults were triggered",
 }
@@ -64,8 +64,9 @@ font:15px/1.5 system-ui,sans-serif}
 h1{margin:0;font-size:24px}h2{margin:28px 0 8px;font-size:17px}h3{margin:14px 0 6px;font-size:15px}
 p{margin:4px 0}.soft,.note{color:var(--soft)}
 header{border-left:6px solid var(--mark);padding:4px 0 4px 16px}
-.ok{--mark:var(--good)}.violated,.lost,.outage{--mark:var(--bad)}
-.incomplete,.untested{--mark:var(--warn)}.warning{color:var(--warn);font-weight:600}
+.ok{--mark:var(--good)}.violated,.lost,.outage,.failed{--mark:var(--bad)}
+.incomplete,.untested,.interrupted{--mark:var(--warn)}.warning{color:var(--warn);font-weight:600}
+.wrong{color:var(--bad);font-weight:600}
 dl{display:grid;grid-template-columns:repeat(auto-fit,minmax(125px,1fr));gap:10px;margin:18px 0}
 dl div,figure,table{background:var(--paper);border:1px solid var(--line);border-radius:6px}
 dl div{padding:8px 12px}dt{color:var(--soft);font-size:13px}dd{margin:0;font-size:19px}
@@ -93,22 +94,36 @@ svg .anomaly{stroke:var(--bad);stroke-width:3}
 """
 
 
-def render_html(report: LoadReport) -> str:
-    title = TITLES.get(report.verdict, report.verdict)
-    style = report.verdict
-    if report.verdict == "ok" and few_faults_warning(report):
+def render_html(report: RunReport) -> str:
+    parts = compose_report(report)
+    title = TITLES[parts.verdict.name]
+    style: str = parts.verdict.name
+    if parts.verdict.name == "ok" and report.faults_struck == 0:
         title = "No fault was triggered"
         style = "untested"
-    elif report.verdict == "ok" and report.has_program:
-        title = "Nothing of kcluster's own load was lost"
     body = [
-        *_render_summary(report, title, style),
-        *_render_other_topics(report),
-        *_render_anomalies(report),
-        *(_render_timeline(report, report.course) if report.course is not None else ()),
-        *_render_errors_and_notes(report),
+        f'<header class="{style}"><h1>{title}</h1>',
+        f"<p>{escape_text(parts.headline.text)}</p>",
+        *_render_lines(parts.summary),
+        "</header><h2>Topics</h2>",
+        *html_table(COLUMNS, (row.cells() for row in parts.rows)),
+        *_render_lines(parts.details),
     ]
-    return wrap_page(f"{title}: {report.load.topic}", body)
+    if (load := report.of_load) is not None and load.has_begun:
+        body += _render_figures(load)
+        body += _render_anomalies(load)
+        body += _render_timeline(load, load.course) if load.course is not None else ()
+        body += _render_errors_and_notes(load)
+    if command := report.command_to_share:
+        body.append(f"<h2>To repeat it</h2><p><code>{escape_text(command)}</code></p>")
+    return wrap_page(title, body)
+
+
+def _render_lines(lines: list[ImpactLine]) -> Iterator[str]:
+    for line in lines[:ROWS_MAX]:
+        yield f'<p class="{line.mark}">{escape_text(line.text)}</p>'
+    if len(lines) > ROWS_MAX:
+        yield f'<p class="soft">and {len(lines) - ROWS_MAX:,} more</p>'
 
 
 def wrap_page(title: str, body: Iterable[str]) -> str:
@@ -128,33 +143,21 @@ def wrap_page(title: str, body: Iterable[str]) -> str:
     )
 
 
-def _render_summary(report: LoadReport, title: str, style: str) -> Iterator[str]:
+def _render_figures(report: LoadReport) -> Iterator[str]:
     load = report.load
-    sentence = verdict_sentence(report)
-    yield f'<header class="{escape_text(style)}">'
-    if few_faults_warning(report):
-        yield f'<p class="warning">Warning: {escape_text(few_faults_warning(report))}.</p>'
-    elif faults := fault_count_sentence(report):
-        yield f"<p>{escape_text(faults)}.</p>"
-    yield f"<h1>{escape_text(title)}</h1>"
-    if not other_topics_sentence(report):  # That one may begin with the name of a topic.
-        sentence = sentence[0].upper() + sentence[1:]
-    yield f"<p>{escape_text(sentence)}.</p>"
-    if counts := counts_scope_note(report):
-        yield f"<p>{escape_text(counts.capitalize())}.</p>"
-    for hazard in report.program_warnings:
-        yield f'<p class="warning">Warning: {escape_text(hazard.text)}.</p>'
+    yield "<h2>kcluster's load</h2>"
+    yield f"<p>{escape_text(verdict_sentence(report).capitalize())}.</p>"
     begun = ""
     if report.course is not None:
         moment = time.localtime(report.course.begun_ms // 1000)
         begun = f", from {time.strftime('%Y-%m-%d %H:%M:%S %z', moment)}"
     about = f"{load.seconds:,.1f} s of load on topic {load.topic} of {load.cluster}{begun}"
-    yield f'<p class="soft">{escape_text(about)}</p></header>'
+    yield f'<p class="soft">{escape_text(about)}</p>'
     yield "<dl>"
     committed = "committed" if report.transactions is not None else "acknowledged"
     yield _render_stat(committed, f"{report.acknowledged:,}", f"of {report.sent:,} sent")
     for name, count in (
-        (f"lost in {load.topic}" if counts_prefix(report) else "lost", report.lost),
+        ("lost", report.lost),
         ("duplicated", report.duplicated),
         ("reordered", report.reordered),
         ("replicas that differ", report.diverged),
@@ -175,8 +178,6 @@ def _render_summary(report: LoadReport, title: str, style: str) -> Iterator[str]
             f"{outage.times:,} times, at most {duration_text(outage.longest_ms, is_precise=True)}"
         )
         yield _render_stat(f"{who} waited", total, note if outage.times > 1 else "")
-    if (code := report.program_exit_code) is not None:
-        yield _render_stat("exit code of the program", str(code), is_bad=code != 0)
     yield "</dl>"
     if report.p50_ms is not None:
         yield f'<p class="soft">The {latency_name} counts {latency_scope_note(report)}.</p>'
@@ -237,13 +238,6 @@ def _render_timeline(report: LoadReport, timeline: LoadTimeline) -> Iterator[str
         yield "</details>"
 
 
-def _render_other_topics(report: LoadReport) -> Iterator[str]:
-    if report.other_topics is not None:
-        lines = describe_impact(report.other_topics, has_own_topic=True)
-        yield "<h2>Other topics</h2>"
-        yield from html_table(("outages and losses",), [(line.text,) for line in lines])
-
-
 def _render_errors_and_notes(report: LoadReport) -> Iterator[str]:
     if report.errors:
         yield "<h2>Records that were not acknowledged</h2>"
@@ -252,8 +246,6 @@ def _render_errors_and_notes(report: LoadReport) -> Iterator[str]:
     if report.notes:
         yield "<h2>Notes</h2>"
         yield from html_table(("",), [(note,) for note in report.notes])
-    if report.command:
-        yield f"<h2>To repeat it</h2><p><code>{escape_text(report.command)}</code></p>"
 
 
 def _format_seconds(at_ms: int | None) -> str:

@@ -1,69 +1,29 @@
-"""The verdict as JUnit XML, which CI systems show: one test case for each guarantee.
+"""The report of a run as JUnit XML, which CI systems show.
 
-An anomaly that may happen with these settings fails its case only if it decides the exit code. So
-a guarantee has a failure if and only if the exit code is 11, and there is an error if not
-everything could be checked. The first case says how many faults were triggered: it fails with fewer
-than `--min-faults`, and is otherwise skipped if there was none. The program of `kcluster chaos run`
-has a further case, which fails unless it exited with 0, and one that always passes and has the
-warnings about it.
-
-A case that would pass is skipped if records could not be checked at all.
+Each row of the table is a test case. A further case has the problems of the whole run, such as a
+program that has failed. A case has a failure if something is known to be wrong, and otherwise an
+error if the result is open. So a run has neither if and only if its exit code is 0.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
 from typing import Final, Literal, NamedTuple, TypeAlias
 
-from kcluster.observe.impact_texts import ImpactLine, describe_losses, describe_outages
-from kcluster.tools.chaos.load_checks.anomaly_causes import OF_SHARE_GROUPS
+from kcluster.observe.impact_texts import describe_losses, describe_outages
+from kcluster.observe.topic_impact import TopicImpact
 from kcluster.tools.chaos.reports.escaping import escape_text
-from kcluster.tools.chaos.reports.report import LoadReport
-from kcluster.tools.chaos.reports.wording import (
-    anomaly_details,
-    anomaly_heading,
-    counts_scope_note,
-    describe_exit,
-    fault_count_sentence,
-    few_faults_warning,
-    unchecked_records_note,
-    verdict_sentence,
-)
+from kcluster.tools.chaos.reports.run_report import RunReport
+from kcluster.tools.chaos.reports.run_texts import ReportParts, compose_report, problem_line
+from kcluster.tools.chaos.reports.topic_rows import COLUMNS
+from kcluster.tools.chaos.reports.verdict import Problem
+from kcluster.tools.chaos.reports.wording import describe_load
 
-CASES: Final = {
-    "no acknowledged record is lost": ("lost-write", "unseen", "partial-commit"),
-    "no record is written twice": ("duplicate",),
-    "records stay in order": ("reordering",),
-    "replicas do not differ": ("diverged-logs", "corrupt-log", "damaged-topic"),
-    "an offset belongs to one record": ("inconsistent-offsets",),
-    "readers get each record, in order": ("poll-skip", "nonmonotonic-poll"),
-    "only sent and committed records can be read": (
-        "foreign-write",
-        "phantom-write",
-        "aborted-read",
-    ),
-}
-"""The name of each test case, and the anomalies that it is about."""
+SUITE: Final = "chaos"
 
-SHARE: Final = "each record is accepted once, or archived at the delivery limit"
-"""A further case of a load with a share group."""
-
-GROUPS: Final = "consumer groups keep their promises"
-"""The case for all other anomalies."""
-
-FAULTS: Final = "faults are triggered during the run"
-
-LOSSES: Final = "no other topic loses an acknowledged record"
-
-OUTAGES: Final = "no outage is longer than --max-outage"
-
-COMPLETE: Final = "everything could be checked"
-
-PROGRAM: Final = "the program exits with code 0"
-
-SCOPE: Final = "the cases about records check kcluster's own load, not the program"
-
+RUN: Final = "the run"
+"""The case for all that belongs to no topic. No topic can have this name."""
 
 JUnitOutcome: TypeAlias = Literal["", "failure", "error", "skipped", "system-out"]
 
@@ -76,12 +36,23 @@ class JUnitCase(NamedTuple):
     """The text of that element. A case without lines has passed."""
 
 
-def render_junit(report: LoadReport) -> str:
-    return render_suite(report.load.topic, report.load.seconds, list(_test_cases(report)))
+def render_junit(report: RunReport) -> str:
+    parts = compose_report(report)
+    seconds = 0.0 if report.of_load is None else report.of_load.load.seconds
+    lines = [parts.headline.text, *(line.text for line in parts.summary)]
+    lines += (f"warning: {hazard.text}" for hazard in report.program_warnings)
+    cases = list(_topic_cases(report, parts))
+    problems = [problem for problem in parts.verdict.problems if not problem.topics]
+    if problems or not cases:  # Some CI systems refuse a file without a case.
+        texts = (problem_line(problem).text for problem in problems)
+        cases.append(_make_case(RUN, problems, [*texts, *lines]))
+    return render_suite(SUITE, seconds, cases, lines)
 
 
-def render_suite(name: str, seconds: float, cases: list[JUnitCase]) -> str:
-    """Return a JUnit XML document with one test suite."""
+def render_suite(
+    name: str, seconds: float, cases: list[JUnitCase], output: Sequence[str] = ()
+) -> str:
+    """Return a JUnit XML document with one test suite. `output` has lines about all its cases."""
     outcomes = Counter(case.outcome for case in cases if case.lines)
     failures = outcomes["failure"]
     errors = outcomes["error"]
@@ -94,53 +65,48 @@ def render_suite(name: str, seconds: float, cases: list[JUnitCase]) -> str:
         f'<testsuites name="kcluster" {attributes}>',
         f'<testsuite name="{escape_text(name)}" {attributes} skipped="{skipped}">',
         *(_render_case(name, case) for case in cases),
-        "</testsuite>",
-        "</testsuites>",
     ]
-    return "\n".join(lines)
+    if output:
+        lines.append(f"<system-out>{'\n'.join(map(escape_text, output))}</system-out>")
+    return "\n".join([*lines, "</testsuite>", "</testsuites>"])
 
 
-def _test_cases(report: LoadReport) -> Iterator[JUnitCase]:
-    if faults := fault_count_sentence(report):
-        outcome: JUnitOutcome = "skipped" if few_faults_warning(report) else "system-out"
-        yield JUnitCase(FAULTS, "failure" if report.has_too_few_faults else outcome, [faults])
-    cases = CASES if report.share is None else {**CASES, SHARE: OF_SHARE_GROUPS}
-    case_names = {name for names in cases.values() for name in names}
-    others = tuple(name for name in report.anomalies if name not in case_names)
-    unchecked = unchecked_records_note(report)
-    for title, names in {**cases, GROUPS: others}.items():
-        lines = []
-        for name in names:
-            anomaly = report.anomalies.get(name)
-            decides_verdict = name == "lost-write" and report.of_load.verdict == "lost"
-            if anomaly is not None and (anomaly.is_promised or decides_verdict):
-                lines.append(anomaly_heading(name, anomaly, report))
-                lines += anomaly_details(name, anomaly, report)
-        if unchecked and not lines:
-            yield JUnitCase(title, "skipped", [unchecked])
-        else:
-            yield JUnitCase(title, "failure", lines)
+def _topic_cases(report: RunReport, parts: ReportParts) -> Iterator[JUnitCase]:
+    details = _details_by_topic(report)
+    for row in parts.rows:
+        cells = list(zip(COLUMNS, row.cells(), strict=True))
+        figures = ", ".join(f"{column}: {cell}" for column, cell in cells[1:])
+        problems = [problem for problem in parts.verdict.problems if row.topic in problem.topics]
+        # The first line is the message of a failure, so it must not be about other topics too.
+        shared = [problem_line(problem).text for problem in problems if len(problem.topics) > 1]
+        own = [problem_line(problem).text for problem in problems if len(problem.topics) == 1]
+        yield _make_case(row.title, problems, [*own, figures, *shared, *details[row.topic]])
+
+
+def _details_by_topic(report: RunReport) -> dict[str, list[str]]:
+    impacts: dict[str, TopicImpact] = defaultdict(TopicImpact)
     if report.other_topics is not None:
-        yield _impact_case(LOSSES, describe_losses(report.other_topics, is_wide=True))
-        yield _impact_case(OUTAGES, describe_outages(report.other_topics, is_wide=True))
-    has_doubts = report.other_topics is not None and report.other_topics.has_doubts
-    if "incomplete" in (report.verdict, report.load_verdict) or has_doubts:
-        yield JUnitCase(COMPLETE, "error", [verdict_sentence(report), *report.notes])
-    else:
-        yield JUnitCase(COMPLETE, "skipped", [unchecked, *report.notes] if unchecked else [])
-    if about := counts_scope_note(report):
-        warnings = [f"warning: {hazard.text}" for hazard in report.program_warnings]
-        yield JUnitCase(SCOPE, "system-out", [about, *warnings])
-    if (code := report.program_exit_code) is not None:
-        yield JUnitCase(PROGRAM, "failure", [describe_exit(code)] if code else [])
-    elif report.has_program:
-        yield JUnitCase(PROGRAM, "skipped", [describe_exit(None)])
+        for loss in report.other_topics.losses:
+            impacts[loss.topic].losses.append(loss)
+        for outage in report.other_topics.outages:
+            impacts[outage.topic].outages.append(outage)
+    details: dict[str, list[str]] = defaultdict(list)
+    for topic, places in report.damaged_topics.items():
+        details[topic] += places
+    for topic, impact in impacts.items():
+        lines = *describe_losses(impact, is_wide=True), *describe_outages(impact, is_wide=True)
+        details[topic] += (line.text for line in lines)
+    if (load := report.of_load) is not None and load.has_begun:
+        details[load.load.topic] += [*describe_load(load), *load.notes]
+    return details
 
 
-def _impact_case(title: str, impact_lines: Iterable[ImpactLine]) -> JUnitCase:
-    lines = sorted(impact_lines, key=lambda line: line.mark != "wrong")
-    has_failed = any(line.mark == "wrong" for line in lines)
-    return JUnitCase(title, "failure" if has_failed else "system-out", [it.text for it in lines])
+def _make_case(title: str, problems: Sequence[Problem], lines: Sequence[str]) -> JUnitCase:
+    """`problems` are sorted, the worst first."""
+    outcome: JUnitOutcome = "system-out"
+    if problems:
+        outcome = "failure" if problems[0].is_failure else "error"
+    return JUnitCase(title, outcome, list(dict.fromkeys(lines)))
 
 
 def _render_case(name: str, case: JUnitCase) -> str:

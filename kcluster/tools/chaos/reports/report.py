@@ -1,4 +1,4 @@
-"""The result of a load, as `kcluster load` prints it.
+"""What a checked load has found in its own topic.
 
 The field names are part of the JSON output, so they do not change. `SCHEMA` rises when a field
 changes its meaning.
@@ -8,19 +8,15 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Sequence
-from typing import Final
+from typing import Final, Literal, TypeAlias
 
 import msgspec
-from msgspec.structs import replace
 
 from kcluster.basics.wording import pluralize
 from kcluster.guarantee_checks.anomalies import JEPSEN
-from kcluster.observe.impact_texts import impact_sentence
-from kcluster.observe.topic_impact import TopicImpact
 from kcluster.tools.chaos.load.plan import LoadPlan
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
-from kcluster.tools.chaos.load.service_gaps import OutageSummary
-from kcluster.tools.chaos.load.status_files import LoadVerdict
+from kcluster.tools.chaos.load.service_gaps import SERVICE_MS, OutageSummary
 from kcluster.tools.chaos.load.throughput_samples import LoadSamples, round_figure
 from kcluster.tools.chaos.load_checks.anomaly_causes import (
     MAY_FOLLOW,
@@ -28,14 +24,13 @@ from kcluster.tools.chaos.load_checks.anomaly_causes import (
     AnomalyFinding,
 )
 from kcluster.tools.chaos.load_checks.check_result import CheckResult
-from kcluster.tools.chaos.load_checks.client_hazards import Hazard
 from kcluster.tools.chaos.load_checks.fault_periods import FaultPeriod
 from kcluster.tools.chaos.load_checks.records import is_anomaly_forbidden
 from kcluster.tools.chaos.load_checks.timeline_marks import TimelineMark
 
 SCHEMA: Final = 1
 
-SEVERITIES: Final = ("ok", "untested", "incomplete", "outage", "lost", "violated")
+LoadVerdict: TypeAlias = Literal["ok", "violated", "lost", "incomplete"]
 
 
 class LoadSettings(msgspec.Struct, frozen=True, kw_only=True):
@@ -159,10 +154,8 @@ class LoadTimeline(msgspec.Struct, frozen=True):
 class LoadReport(msgspec.Struct, frozen=True, kw_only=True):
     schema: int
     verdict: LoadVerdict
-    """ok; violated: a guarantee of Kafka does not hold; lost: acknowledged records are missing,
-    in the load's topic or in a user's; outage: an outage was longer than `--max-outage`;
-    incomplete: not everything could be checked; untested: nothing was wrong, but fewer than
-    `min_faults` faults were triggered."""
+    """ok; violated: a guarantee of Kafka does not hold; lost: acknowledged records are missing;
+    incomplete: not everything could be checked."""
     load: LoadSettings
     records_per_s: float
     """Acknowledged records per second; with acks=0, sent records."""
@@ -212,29 +205,11 @@ class LoadReport(msgspec.Struct, frozen=True, kw_only=True):
     """Replicas whose log differs from the log of another replica in sync."""
     command: str = ""
     """The command that repeats the run."""
-    program_exit_code: int | None = None
-    """The exit code of the program of `kcluster chaos run`; null without one, or if it had to be
-    stopped."""
     share: ShareCounts | None = None
     """Null unless the readers were members of a share group."""
     faults_struck: int | None = None
     """How many faults were triggered while the program ran, or during the load if there was no
     program. Null if the journal of the cluster cannot be read, as with `--bootstrap`."""
-    min_faults: int = 0
-    has_program: bool = False
-    program_warnings: list[Hazard] = []
-    """What the brokers have seen of the program's mistakes. It never changes the verdict."""
-    failed_steps: list[str] = []
-    """The steps of a scenario that make its run incomplete, each with its error."""
-    other_topics: TopicImpact | None = None
-    """What the faults of `kill-broker` or `chaos run` have done to the other topics."""
-    load_verdict: LoadVerdict | None = None
-    """The verdict without `other_topics`, if they have changed it."""
-
-    @property
-    def of_load(self) -> LoadReport:
-        """The report with the verdict about the load alone."""
-        return replace(self, verdict=self.load_verdict or self.verdict, load_verdict=None)
 
     @property
     def has_begun(self) -> bool:
@@ -242,8 +217,11 @@ class LoadReport(msgspec.Struct, frozen=True, kw_only=True):
         return self.load.producers > 0
 
     @property
-    def has_too_few_faults(self) -> bool:
-        return (self.faults_struck or 0) < self.min_faults
+    def longest_wait_ms(self) -> int:
+        """The longest time in which one partition acknowledged nothing; 0 if that was only normal
+        latency."""
+        gap_ms = round(self.longest_partition_gap_ms or 0)
+        return gap_ms if gap_ms >= SERVICE_MS else 0
 
     @property
     def lacks_acknowledgements(self) -> bool:
@@ -266,11 +244,9 @@ class LoadReport(msgspec.Struct, frozen=True, kw_only=True):
         """Why the verdict is incomplete, in at least one text; empty for any other verdict."""
         if self.verdict != "incomplete":
             return []
-        if self.load_verdict is not None and self.other_topics is not None:
-            return [impact_sentence(self.other_topics)]
         if not self.sent:
             return ["no record was sent", *self.notes]
-        reasons = [*self.failed_steps, *self.notes]
+        reasons = list(self.notes)
         if self.lacks_acknowledgements:
             reasons.append("no record was acknowledged")
         if self.share is not None and not self.share.is_complete:
@@ -281,24 +257,6 @@ class LoadReport(msgspec.Struct, frozen=True, kw_only=True):
     def brokers_out_of_sync(self) -> list[int]:
         """The brokers with a replica that was not in its ISR at the end."""
         return sorted({replica.broker for replica in self.replicas if not replica.is_in_sync})
-
-
-def with_fault_count(
-    report: LoadReport, count: int, min_faults: int, *, has_program: bool
-) -> LoadReport:
-    """Return the report with the number of triggered faults. With fewer than `min_faults`, an ok
-    verdict becomes untested."""
-    if report.verdict == "ok" and count < min_faults:
-        report = replace(report, verdict="untested")
-    return replace(report, faults_struck=count, min_faults=min_faults, has_program=has_program)
-
-
-def with_impact(report: LoadReport, impact: TopicImpact) -> LoadReport:
-    """Return the report with what has happened to the other topics. The worse verdict counts."""
-    report = replace(report, other_topics=impact)
-    if SEVERITIES.index(impact.verdict) > SEVERITIES.index(report.verdict):
-        return replace(report, verdict=impact.verdict, load_verdict=report.verdict)
-    return report
 
 
 def make_empty_report(plan: LoadPlan, cluster: str, reason: str) -> LoadReport:

@@ -1,63 +1,29 @@
-"""The sentences of a verdict, for text, JSON, HTML and JUnit XML."""
+"""The sentences about a checked load, its faults and its program, for all formats."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Final
 
-import msgspec
-
 from kcluster.basics.wording import duration_text, pluralize
-from kcluster.observe.impact_texts import impact_sentence
 from kcluster.tools.chaos.load.service_gaps import SERVICE_MS, OutageSummary
 from kcluster.tools.chaos.load_checks.anomaly_causes import OF_SHARE_GROUPS, WORDS
 from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport, ShareCounts
+from kcluster.tools.chaos.reports.run_report import RunReport
 
 SHOWN_MAX: Final = 10
 """How many findings of one anomaly are printed."""
 
-OWN_LOAD: Final = (
-    "these counts are those of kcluster's own load, not of the program; to find out whether the"
-    " program loses or duplicates records, use kcluster test-app"
-)
 
-
-def fault_count_sentence(report: LoadReport) -> str:
-    """Return the sentence that says how many faults were triggered, or "" if they were not counted.
-    Every format of the report begins with it."""
-    count = report.faults_struck
-    if count is None:
-        return ""
+def fault_count_sentence(report: RunReport) -> str:
+    count = report.faults_struck or 0
     faults = {0: "no fault was", 1: "1 fault was"}.get(count, f"{count:,} faults were")
-    text = f"{faults} triggered while the {'program' if report.has_program else 'load'} ran"
+    text = (
+        f"{faults} triggered {'while the program ran' if report.has_program else 'during the run'}"
+    )
     if report.has_too_few_faults:
         return f"{text}, but --min-faults is {report.min_faults:,}"
-    return text if count else f"{text}, so this run says nothing about failures"
-
-
-def few_faults_warning(report: LoadReport) -> str:
-    """Return a warning if no fault or too few were triggered, and otherwise ""."""
-    if report.faults_struck == 0 or report.has_too_few_faults:
-        return fault_count_sentence(report)
-    return ""
-
-
-def counts_scope_note(report: LoadReport) -> str:
-    """Return the note that the counts are about kcluster's load and not the user's program, or ""
-    if no program ran."""
-    return OWN_LOAD if report.has_program else ""
-
-
-def as_json(report: LoadReport) -> dict[str, object]:
-    """Return the fields of the report for its JSON output. The number of faults and the warning
-    about it come first."""
-    return {
-        "schema": report.schema,
-        "faults_struck": report.faults_struck,
-        "warning": few_faults_warning(report) or None,
-        "scope": counts_scope_note(report) or None,
-        **msgspec.structs.asdict(report),
-    }
+    return text if count else f"{text}, so the result says nothing about failures"
 
 
 def describe_exit(code: int | None) -> str:
@@ -67,27 +33,21 @@ def describe_exit(code: int | None) -> str:
     return f"the program exited with code {code}"
 
 
+def describe_load_problem(report: LoadReport) -> str:
+    """Say why the verdict of a load is not ok."""
+    topic = f"topic {report.load.topic}"
+    if not report.has_begun:
+        return f"nothing was written to {topic}, because {report.notes[0]}"
+    if report.verdict == "incomplete":
+        return f"in {topic}, {verdict_sentence(report)}"
+    if report.lost and report.load.acks != 0:
+        return f"{report.lost:,} lost of {pluralize(report.acknowledged, 'record')} in {topic}"
+    broken = [name for name, anomaly in sorted_anomalies(report) if anomaly.is_promised]
+    return f"a guarantee does not hold in {topic}: {', '.join(broken)}"
+
+
 def verdict_sentence(report: LoadReport) -> str:
-    of_load = _load_sentence(report.of_load)
-    if of_others := other_topics_sentence(report):
-        return f"{of_others}; in topic {report.load.topic}, {of_load}"
-    return of_load
-
-
-def other_topics_sentence(report: LoadReport) -> str:
-    return "" if report.other_topics is None else impact_sentence(report.other_topics)
-
-
-def counts_prefix(report: LoadReport) -> str:
-    """Return the words that keep the counts of the load from being read as those of all topics."""
-    has_losses = report.other_topics is not None and bool(report.other_topics.losses)
-    return f"in topic {report.load.topic}: " if has_losses else ""
-
-
-def _load_sentence(report: LoadReport) -> str:
     match report.verdict:
-        case "untested":
-            return "no acknowledged record is missing, but too few faults were triggered"
         case "ok" if report.load.acks == 0:
             return "no record was acknowledged, so none can be missing"
         case "ok" if report.anomalies:
@@ -98,9 +58,6 @@ def _load_sentence(report: LoadReport) -> str:
                 proven = pluralize(share.accepted + share.archived, "record")
                 return f"{proven} {outcome}; for {unproven:,} more, that cannot be proven"
             return f"every acknowledged record was {outcome}"
-        case "incomplete" if report.failed_steps:
-            steps = "; ".join(report.failed_steps[:SHOWN_MAX])
-            return f"the run is incomplete, because steps of the scenario failed: {steps}"
         case "incomplete" if not report.sent:
             return "the load ended before it had sent a record, so nothing was checked"
         case "incomplete" if report.lacks_acknowledgements:
@@ -137,15 +94,6 @@ def _describe_unchecked(report: LoadReport) -> str:
     return "the check did not finish"
 
 
-def unchecked_records_note(report: LoadReport) -> str:
-    """Return why a loss could have gone unnoticed in a whole partition, or "" if it could not."""
-    if report.of_load.verdict in ("ok", "untested"):
-        return ""
-    if report.lacks_acknowledgements:
-        return "no record was acknowledged"
-    return _describe_unchecked(report) if report.unchecked_partitions else ""
-
-
 def replicas_read_note(report: LoadReport) -> str:
     """Return the words that say how many replicas were read, and how far."""
     whole = [replica for replica in report.replicas if not replica.problem]
@@ -153,39 +101,6 @@ def replicas_read_note(report: LoadReport) -> str:
     if unknown := sum(not replica.is_high_watermark_known for replica in whole):
         return f"{text}, {unknown:,} of them without a known high watermark"
     return f"{text} to their high watermark"
-
-
-def kill_verdict(report: LoadReport, kills: str, failure: str = "") -> str:
-    """Return the line with which the report of `kill-broker --check` begins. `kills` counts them,
-    as in "3 kills". `failure` is `KillResult.failure`."""
-    of_load = _kill_verdict_of_load(report.of_load, kills, failure)
-    if of_others := other_topics_sentence(report):
-        is_incomplete = report.verdict == "incomplete"
-        return f"{'incomplete: ' if is_incomplete else ''}{of_others}; {of_load}"
-    return of_load
-
-
-def _kill_verdict_of_load(report: LoadReport, kills: str, failure: str) -> str:
-    if not report.has_begun:
-        return f"incomplete: nothing was checked, because {report.notes[0]}"
-    count = pluralize(report.acknowledged, "record")
-    topic = f"topic {report.load.topic}"
-    records = f"{count} in {topic} through {kills}"
-    waited = duration_text(report.longest_partition_gap_ms or 0)
-    if given_up := report.unknown + report.failed:
-        writers = f"writers waited {waited}, and gave up {pluralize(given_up, 'record')}"
-    else:
-        writers = f"writers waited at most {waited}"
-    if report.verdict == "ok":
-        but = f"{failure}, but " if failure else ""
-        return f"{but}nothing lost in {topic}: {count} through {kills}; {writers}"
-    if report.lost:
-        return f"{report.lost:,} lost of {records}; {writers}"
-    if report.verdict != "incomplete":
-        return f"{_load_sentence(report)}: {records}; {writers}"
-    if report.lacks_acknowledgements:
-        return f"incomplete: {_load_sentence(report)} in {topic}; {writers}"
-    return f"incomplete, as {_describe_unchecked(report)}: no loss found in {records}; {writers}"
 
 
 def share_outcome_rows(share: ShareCounts) -> Iterator[tuple[str, int, str]]:
@@ -272,3 +187,64 @@ def describe_outage(outage: OutageSummary) -> str:
     if outage.times == 1:
         return total
     return f"{total} in {outage.times:,} parts, the longest {longest}"
+
+
+def describe_load(report: LoadReport) -> list[str]:
+    """Return all lines about a load but its notes."""
+    conclusion = f"{replicas_read_note(report)}; {verdict_sentence(report)}"
+    return [*_figure_lines(report), *_finding_lines(report), conclusion]
+
+
+def _figure_lines(report: LoadReport) -> Iterator[str]:
+    load = report.load
+    rate = f"{report.records_per_s:,.0f} records/s"
+    yield f"{rate} of {load.value_bytes} bytes to {load.topic}, {load.seconds:.1f} s"
+    if report.transactions is None:
+        yield (
+            f"sent {report.sent:,}  acknowledged {report.acknowledged:,}  failed {report.failed:,}"
+            f"  unknown {report.unknown:,} ({report.unknown_written:,} written)"
+        )
+    else:
+        ended = report.transactions
+        yield (
+            f"transactions: committed {ended.committed:,}  aborted {ended.aborted:,}"
+            f"  unknown {ended.unknown:,}"
+        )
+        yield (
+            f"records: sent {report.sent:,}  committed {report.acknowledged:,}  others in the log"
+            f" {report.unknown_written:,}"
+        )
+    if report.p50_ms is not None and report.p99_ms is not None:
+        what = "acknowledge" if report.transactions is None else "commit a transaction"
+        latencies = f"p50 {report.p50_ms:.1f} ms  p99 {report.p99_ms:.1f} ms"
+        yield f"time to {what}: {latencies}  ({latency_scope_note(report)})"
+    if report.longest_gap_ms is not None and report.longest_partition_gap_ms is not None:
+        yield (
+            f"longest time without an acknowledgement: {report.longest_gap_ms:,.0f} ms; in a single"
+            f" partition {report.longest_partition_gap_ms:,.0f} ms"
+        )
+    for who, outage in writer_and_reader_outages(report):
+        yield f"time without service for {who}: {describe_outage(outage)}"
+    if resolution := gap_resolution_note(report):
+        yield resolution
+    if load.readers:
+        yield f"read {pluralize(report.polled, 'record')}, {report.repeated:,} of them repeatedly"
+    if report.share is not None:
+        yield f"share group {load.group}:"
+        for name, count, note in share_outcome_rows(report.share):
+            yield f"    {name} {count:,}: {note}"
+
+
+def _finding_lines(report: LoadReport) -> Iterator[str]:
+    """Yield the errors of the writers, and the counts and places of anomalies."""
+    for error, count in sorted(report.errors.items()):
+        yield f"failed with {error}: {count:,}"
+    yield (
+        f"lost {report.lost:,}  duplicated {report.duplicated:,}"
+        f"  reordered {report.reordered:,}  diverged {report.diverged:,}"
+        + (f"  expired {report.expired:,}" if report.expired else "")
+    )
+    for name, anomaly in sorted_anomalies(report):
+        yield anomaly_heading(name, anomaly, report)
+        for line in anomaly_details(name, anomaly, report):
+            yield f"    {line}"

@@ -15,7 +15,6 @@ from collections.abc import Callable
 from typing import Final
 
 import msgspec
-from msgspec.structs import replace
 
 from kcluster.basics import clock
 from kcluster.basics.clock import wall_ms
@@ -30,10 +29,12 @@ from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.errors import Unhealthy, UsageError
 from kcluster.observe.files.verify import verify_cluster
 from kcluster.observe.files.verify_target import load_verify_target
+from kcluster.observe.topic_impact import is_users_topic
 from kcluster.processes.user_programs import ProgramRunner
 from kcluster.processes.worker import Interrupts
 from kcluster.supervisor_client.emulated_release import parse_kafka_release, require_same_release
 from kcluster.supervisor_client.find import recorded_cluster
+from kcluster.tools.chaos.load.client_thread import without_wait_warnings
 from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan
 from kcluster.tools.chaos.load.topic_choice import left_over_topics
 from kcluster.tools.chaos.load_checks.client_hazards import (
@@ -41,17 +42,17 @@ from kcluster.tools.chaos.load_checks.client_hazards import (
     find_hazards,
 )
 from kcluster.tools.chaos.reports import last_verdict
-from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport, with_impact
-from kcluster.tools.chaos.reports.wording import as_json, describe_exit, verdict_sentence
+from kcluster.tools.chaos.reports.run_report import RunReport
 from kcluster.tools.chaos.scenarios.scenario import Scenario
 from kcluster.tools.chaos.scenarios.steps import StepRunner, load_valid_scenario
 
 TOPIC: Final = "kcluster-chaos"
 """The topic of the checked load."""
 
-TOPICS_NAMED: Final = 10
-
 DAMAGES_NAMED: Final = 10
+"""How many damaged places of one topic the report names."""
+
+NO_TOPIC: Final = "the program has no topic in this cluster, so it may have used another one"
 
 FIRST_RECORDS_S: Final = 5
 """How long a run that has ended waits for its load to write to every partition."""
@@ -89,19 +90,21 @@ Progress = ScenarioStarted | RunGoesOn | StepRan | LogVerifyProgress | str
 
 def run_scenario(
     options: ScenarioOptions, on_progress: Callable[[Progress], None], interrupts: Interrupts
-) -> LoadReport:
+) -> RunReport:
     """Run the scenario, repair the cluster, and return the report, which is also stored for
     `kcluster chaos report`. Raises UsageError when the run cannot begin."""
+    last_verdict.discard_report(options.cluster)
     scenario = load_valid_scenario(options.scenario)
-    duration_ms: float | None = options.duration_ms
-    if duration_ms is None:
-        duration_ms = math.inf if options.program else parse_duration_ms(scenario.duration)
+    duration_ms = _duration_ms(options, scenario)
+    ends_with_steps = duration_ms == math.inf and not options.program
     with contextlib.ExitStack() as stack:
         cluster = stack.enter_context(_open_cluster(options, scenario, on_progress))
         load = CheckedLoad(_make_load_plan(options, scenario), cluster.name, options.command)
         load.prepare()
         topic_id = _load_topic_id(cluster)
-        left_over = left_over_topics(cluster.name)
+        connections = stack.enter_context(ProcessConnections.for_cluster(cluster.name))
+        impact_watch = ImpactWatch(connections, left_over_topics(cluster.name))
+        stack.callback(impact_watch.close)
         end = _RunEndWatcher()
 
         def on_step(at_ms: int, command: str, problem: str) -> None:
@@ -119,6 +122,7 @@ def run_scenario(
             seed=options.seed,
             on_step=on_step,
             is_writing=has_first_ack,
+            ended_ms=lambda: end.at_ms,
         )
         stack.callback(steps.close)
         program = watch = None
@@ -134,15 +138,15 @@ def run_scenario(
             stack.callback(programs.terminate, program)
             stack.enter_context(watch)
         interrupted = stack.enter_context(interrupts())
-        connections = stack.enter_context(ProcessConnections.for_cluster(cluster.name))
-        impact_watch = ImpactWatch(connections, left_over)
+        stack.enter_context(without_wait_warnings())
         load.start()
         on_progress(ScenarioStarted(scenario.about))
         ends_s = time.monotonic() + duration_ms / 1000
 
         def should_end_run() -> bool:
             has_exited = program is not None and program.poll() is not None
-            return has_exited or interrupted.is_set() or time.monotonic() >= ends_s
+            has_finished = ends_with_steps and end.seen_ms > steps.finished_ms
+            return has_exited or has_finished or interrupted.is_set() or time.monotonic() >= ends_s
 
         def report_time_and_check_end() -> bool:
             on_progress(RunGoesOn(load.metrics.begun_ms, end.seen_ms))
@@ -160,30 +164,43 @@ def run_scenario(
             lambda: load.metrics.sent >= enough and has_first_ack(), FIRST_RECORDS_S, WATCH_S
         )
         load.stop_and_drain()
-        report = load.check_and_report(end.at_ms, has_program=program is not None, is_final=False)
+        of_load = load.check_and_report(end.at_ms, is_final=False)
         impact = impact_watch.examine([TOPIC], options.max_outage_ms)
-        report = _with_step_results(report, steps, len(scenario.steps), has_lasted=has_lasted)
+        failed_steps, remarks = _describe_steps(steps, len(scenario.steps), has_lasted=has_lasted)
+        damaged_topics = {}
         if program is not None:
-            report = with_program_result(
-                report, code, *_verify_program_topic_logs(cluster, on_progress)
-            )
-            report = replace(report, program_warnings=find_hazards(cluster, watch))
+            topics = {partition.topic for partition in cluster.status().partitions}
+            if topics := topics - {TOPIC, *INTERNAL_TOPICS}:
+                damaged_topics = _find_damage(cluster, topics, on_progress)
+            elif not any(map(is_users_topic, impact.acknowledged or ())):
+                remarks.append(NO_TOPIC)
+        report = RunReport(
+            command=options.command,
+            shareable_command=options.shareable_command,
+            of_load=of_load,
+            other_topics=impact,
+            faults_struck=of_load.faults_struck,
+            min_faults=options.min_faults,
+            failed_steps=failed_steps,
+            has_program=program is not None,
+            program_exit_code=code,
+            program_warnings=[] if program is None else find_hazards(cluster, watch),
+            damaged_topics=damaged_topics,
+            remarks=remarks,
+        )
         load.publish_verdict(report)
-        report = with_impact(report, impact)
-        if steps.failed_checks and report.verdict in ("ok", "untested"):
-            report = replace(report, verdict="incomplete", failed_steps=sorted(steps.failed_checks))
-        if problem := last_verdict.save_report(report, cluster.name, None):
+        if problem := last_verdict.save_report(report, cluster.name):
             on_progress(problem)
     return report
 
 
-def run_scenario_to_json(
-    options: ScenarioOptions, on_progress: Callable[[Progress], None], interrupts: Interrupts
-) -> tuple[dict[str, object], str]:
-    """Call `run_scenario`. Return its report as a dict with the values of the JSON output, and the
-    sentence of its verdict."""
-    report = run_scenario(options, on_progress, interrupts)
-    return dict(msgspec.to_builtins(as_json(report))), verdict_sentence(report)
+def _duration_ms(options: ScenarioOptions, scenario: Scenario) -> float:
+    """The duration is infinite if the run ends with its program, or with its steps."""
+    if options.duration_ms is not None:
+        return options.duration_ms
+    if options.program or scenario.duration is None:
+        return math.inf
+    return parse_duration_ms(scenario.duration)
 
 
 def _open_cluster(
@@ -236,7 +253,6 @@ def _make_load_plan(options: ScenarioOptions, scenario: Scenario) -> LoadPlan:
         group=load.group,
         has_transactions=load.transactions and options.acks == -1,  # Transactions need acks=all.
         has_share_group=load.share,
-        min_faults=options.min_faults,
     )
 
 
@@ -268,55 +284,30 @@ class _RunEndWatcher:
         ).start()
 
 
-def _with_step_results(
-    report: LoadReport, steps: StepRunner, count: int, *, has_lasted: bool
-) -> LoadReport:
-    """Return the report with the steps that failed or never ran. `has_lasted` says that the run
-    took its whole duration, and was not ended by its program or by an interrupt."""
-    failed = steps.failures()
+def _describe_steps(
+    steps: StepRunner, count: int, *, has_lasted: bool
+) -> tuple[list[str], list[str]]:
+    """Return the steps that have failed, and a remark about those that never ran. `has_lasted` says
+    that the run took its whole duration, and was not ended by its program or by an interrupt."""
+    failed = [*steps.failures(), *sorted(steps.failed_checks)]
     never_run = steps.steps_never_run()
     if has_lasted and len(never_run) == count and not failed:
-        failed = ["none was due before the end of the run"]
-    elif never_run:
+        return ["no step was due before the end of the run"], []
+    if never_run:
         numbers = ", ".join(map(str, never_run))
-        note = f"steps that were not due before the end of the run: {numbers}"
-        report = replace(report, notes=[*report.notes, note])
-    if not failed:
-        return report
-    verdict = "incomplete" if report.verdict in ("ok", "untested") else report.verdict
-    return replace(report, verdict=verdict, failed_steps=failed)
+        return failed, [f"steps that were not due before the end of the run: {numbers}"]
+    return failed, []
 
 
-def with_program_result(
-    report: LoadReport, code: int | None, topics: list[str], damage: list[str]
-) -> LoadReport:
-    """Return the report with the exit code of the program, which is None if it had to be ended, and
-    with the damage in its topics."""
-    notes = list(report.notes)
-    if damage:
-        anomaly = AnomalyReport(len(damage), True, damage[:DAMAGES_NAMED])
-        anomalies = {**report.anomalies, "damaged-topic": anomaly}
-        report = replace(report, verdict="violated", anomalies=anomalies)
-    elif topics:
-        names = ", ".join(topics[:TOPICS_NAMED]) + (", ..." if len(topics) > TOPICS_NAMED else "")
-        notes.append(f"topics of the program ({names}): all replicas are equal and undamaged")
-    else:
-        notes.append("the program has no topic in this cluster, so it may have used another one")
-    return replace(report, notes=[*notes, describe_exit(code)], program_exit_code=code)
-
-
-def _verify_program_topic_logs(
-    cluster: Cluster, on_progress: Callable[[Progress], None]
-) -> tuple[list[str], list[str]]:
-    """Return the topics of the program, and where their replicas are damaged or differ."""
-    topics = {partition.topic for partition in cluster.status().partitions}
-    topics -= {TOPIC, *INTERNAL_TOPICS}
-    if not topics:
-        return [], []
+def _find_damage(
+    cluster: Cluster, topics: set[str], on_progress: Callable[[Progress], None]
+) -> dict[str, list[str]]:
+    """Return where the replicas of these topics are damaged or differ, by topic."""
     target = load_verify_target(cluster.name)
     checked = verify_cluster(target, lambda *figures: on_progress(LogVerifyProgress(*figures)))
-    return sorted(topics), [
-        f"{damage.topic}-{damage.partition} on broker {damage.broker}: {damage.what}"
-        for damage in checked.damage
-        if damage.topic in topics
-    ]
+    places: dict[str, list[str]] = {}
+    for damage in checked.damage:
+        if damage.topic in topics and len(places.get(damage.topic, ())) < DAMAGES_NAMED:
+            place = f"{damage.topic}-{damage.partition} on broker {damage.broker}: {damage.what}"
+            places.setdefault(damage.topic, []).append(place)
+    return places

@@ -11,7 +11,6 @@ from pathlib import Path
 import confluent_kafka
 import psutil
 
-from kcluster.cli.reports.verdict import exit_code
 from kcluster.client import Admin, Consumer, Producer, TopicPartition
 from kcluster.client.consumer_machines import GroupProtocol
 from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan
@@ -141,7 +140,7 @@ class Rounds:
         finally:
             load.stop_and_drain()
         report = load.check_and_report()
-        if exit_code(report.verdict):
+        if report.verdict != "ok":
             examples = {kind: anomaly.examples[0] for kind, anomaly in report.anomalies.items()}
             raise Broken(f"the load of {topic} is {report.verdict}: {examples} {report.notes}")
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from kcluster.basics.clock import wall_ms
-from kcluster.cli.reports.verdict import print_text_report
+from kcluster.cli.reports.verdict import print_load_report
 from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.tools.chaos.load import load as load_module
 from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
@@ -22,6 +22,7 @@ from kcluster.tools.chaos.load.share_deliveries import DeliveryTracker
 from kcluster.tools.chaos.load.share_group import LoadShareGroup
 from kcluster.tools.chaos.reports.junit import render_junit
 from kcluster.tools.chaos.reports.report import LoadReport
+from kcluster.tools.chaos.reports.run_report import RunReport
 from tests.support.chaos.finished_load import CLUSTER, SEQUENCES
 from tests.support.chaos.scripted_load import ScriptedLoad
 from tests.support.observe.fake_journal import NOON_MS
@@ -76,12 +77,11 @@ def test_only_faults_during_the_writing_count(
     now_ms = wall_ms()
     for delay_ms in (-30_000, 30_000, 90_000):
         script.journal.killed(now_ms + delay_ms - NOON_MS, 2)
-    load = start_load(script, min_faults=2)
+    load = start_load(script)
     monkeypatch.setattr(load_module, "wall_ms", lambda: now_ms + 60_000)
     load.stop_writing()
     monkeypatch.setattr(load_module, "wall_ms", lambda: now_ms + 120_000)
-    report = finish(load)
-    assert (report.verdict, report.faults_struck) == ("untested", 1)
+    assert finish(load).faults_struck == 1
 
 
 # --- the records
@@ -350,7 +350,7 @@ def test_no_replica_is_said_to_be_read_to_an_unknown_high_watermark(
     script: ScriptedLoad, capsys: pytest.CaptureFixture[str]
 ) -> None:
     script.without_high_watermark = {0}
-    print_text_report(finish(start_load(script)))
+    print_load_report(finish(start_load(script)))
     printed = capsys.readouterr()
     assert "the high watermark of load-0 is not known" in printed.err
     assert "4 of 4 replicas read, 2 of them without a known high watermark;" in printed.out
@@ -363,6 +363,7 @@ def test_no_junit_case_passes_if_a_partition_is_unchecked(
     script.silent_partitions = {0}
     if has_loss:
         script.store(1, SEQUENCES[:-1])
-    [suite] = ET.fromstring(render_junit(finish(start_load(script))))
-    assert [case.get("name") for case in suite if not len(case)] == []
+    [suite] = ET.fromstring(render_junit(RunReport.from_load(finish(start_load(script)))))
+    [case] = suite.iter("testcase")
+    assert "the high watermark of load-0 is not known" in str(case[0].text)
     assert (suite.get("failures"), suite.get("errors")) == (("1", "0") if has_loss else ("0", "1"))

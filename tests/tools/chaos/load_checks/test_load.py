@@ -12,7 +12,9 @@ from kcluster.tools.chaos.load.send_outcomes import OK
 from kcluster.tools.chaos.load_checks import replicas
 from kcluster.tools.chaos.load_checks.transactions import ABORTED
 from kcluster.tools.chaos.reports.report import LoadReport
+from kcluster.tools.chaos.reports.verdict import judge
 from tests.support.chaos.finished_load import SEQUENCES, TOPIC, MadeUpLoad
+from tests.support.chaos.reports import run_with
 
 local_and_remote = pytest.mark.parametrize("is_local", [True, False], ids=["files", "fetched"])
 
@@ -265,12 +267,13 @@ def test_an_unclean_election_does_not_excuse_a_duplicate(load: MadeUpLoad) -> No
 
 
 def test_too_few_faults_make_a_load_untested_but_do_not_hide_a_loss(load: MadeUpLoad) -> None:
-    load.plan = replace(load.plan, min_faults=2)
+    def verdict() -> str:
+        return judge(run_with(load.report(), min_faults=2)).name
+
     load.journal.killed(100, 2)
-    assert load.report().verdict == "untested"
+    assert verdict() == "untested"
     load.store(0, [0, 1, 2])
-    assert load.report().verdict == "violated"
+    assert verdict() == "violated"
     load.store(0, SEQUENCES)
     load.journal.paused(200, 1)
-    report = load.report()
-    assert (report.verdict, report.has_too_few_faults) == ("ok", False)
+    assert verdict() == "ok"

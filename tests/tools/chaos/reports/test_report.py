@@ -4,11 +4,12 @@ from typing import Any
 
 import pytest
 
-from kcluster.cli.reports.verdict import exit_code
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
 from kcluster.tools.chaos.load_checks.records import CheckResult
 from kcluster.tools.chaos.reports.report import LoadReport, LoadSettings, ReplicaReport, make_report
-from kcluster.tools.chaos.reports.wording import kill_verdict, verdict_sentence
+from kcluster.tools.chaos.reports.run_texts import compose_report
+from kcluster.tools.chaos.reports.wording import verdict_sentence
+from tests.support.chaos.reports import exit_code_of, run_with
 
 
 def report(
@@ -87,7 +88,7 @@ def test_the_exit_code_says_whether_something_acknowledged_is_missing(
     anomalies: list[str], facts: dict[str, Any], verdict: str, code: int
 ) -> None:
     load_report = report(*anomalies, **facts)
-    assert (load_report.verdict, exit_code(load_report.verdict)) == (verdict, code)
+    assert (load_report.verdict, exit_code_of(load_report)) == (verdict, code)
 
 
 def test_a_load_that_has_sent_nothing_is_incomplete() -> None:
@@ -101,27 +102,27 @@ def test_a_load_that_has_sent_nothing_is_incomplete() -> None:
         repeated=0,
         is_settled=True,
     )
-    assert exit_code(load_report.verdict) == 10
+    assert exit_code_of(load_report) == 10
     assert "before it had sent a record" in verdict_sentence(load_report)
 
 
 @pytest.mark.parametrize(
-    ("anomalies", "facts", "beginning"),
+    ("anomalies", "facts", "text"),
     [
-        ([], {}, "nothing lost in topic load: 8 records through 1 kill; writers waited 2 ms, and"),
-        (["lost-write"], {"lost": 3}, "3 lost of 8 records"),
-        (["lost-write"], {"lost": 3, "is_settled": False}, "3 lost of 8 records"),
-        (["duplicate"], {}, "a guarantee does not hold: 8 records"),
-        ([], {"is_settled": False}, "incomplete, as the check did not finish: no loss found"),
-        ([], {"is_acknowledged": False}, "incomplete: no record was acknowledged"),
+        ([], {}, "topic load: 8 records acknowledged, none of them lost"),
+        (["lost-write"], {"lost": 3}, "3 lost of 8 records in topic load"),
+        (["lost-write"], {"lost": 3, "is_settled": False}, "3 lost of 8 records in topic load"),
+        (["duplicate"], {}, "a guarantee does not hold in topic load: duplicate"),
+        ([], {"is_settled": False}, "incomplete: in topic load, the check did not finish; no loss"),
+        ([], {"is_acknowledged": False}, "incomplete: in topic load, no record was acknowledged"),
     ],
 )
 def test_the_first_line_of_a_checked_kill_has_the_verdict(
-    anomalies: list[str], facts: dict[str, Any], beginning: str
+    anomalies: list[str], facts: dict[str, Any], text: str
 ) -> None:
-    verdict = kill_verdict(report(*anomalies, **facts), kills="1 kill")
-    assert verdict.startswith(beginning)
-    assert " in topic load" in verdict
+    headline = compose_report(run_with(report(*anomalies, **facts))).headline.text
+    of_user = "your topics: 0 records acknowledged during the run, 0 lost"
+    assert headline.startswith(f"{of_user}; {text}")
 
 
 def test_rate_and_latencies_are_those_of_acknowledged_records() -> None:

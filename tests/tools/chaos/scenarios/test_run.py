@@ -20,9 +20,10 @@ from kcluster.observe.files.checked_replica import Damage
 from kcluster.observe.topic_impact import TopicImpact
 from kcluster.tools.chaos.load.send_outcomes import OK
 from kcluster.tools.chaos.reports import last_verdict
-from kcluster.tools.chaos.reports.report import LoadReport
+from kcluster.tools.chaos.reports.run_report import RunReport
+from kcluster.tools.chaos.reports.verdict import judge
 from kcluster.tools.chaos.scenarios import run as run_module
-from kcluster.tools.chaos.scenarios.run import Progress, StepRan, run_scenario
+from kcluster.tools.chaos.scenarios.run import NO_TOPIC, Progress, StepRan, run_scenario
 from kcluster.tools.chaos.scenarios.scenario import LoadOptions, Scenario, ScenarioStep
 from tests.support.chaos.finished_load import CLUSTER, TOPIC
 from tests.support.chaos.scripted_load import ScriptedLoad
@@ -136,7 +137,7 @@ class ScriptedRun:
         self.load.journal.killed(now_ms - NOON_MS, 2)
         self.steps.on_step(now_ms, "kill-broker 2", "")
 
-    def report(self, **options: Any) -> LoadReport:
+    def report(self, **options: Any) -> RunReport:
         return run_scenario(
             ScenarioOptions(
                 scenario="mine", seed=1, cluster=CLUSTER, **({"min_faults": 0} | options)
@@ -192,7 +193,7 @@ def test_the_report_counts_each_fault_of_the_period_that_the_progress_names(
         assert clock.wait_until(is_over, 10, 0.001)
 
     run.steps.run = run_steps
-    assert run.report(min_faults=1).verdict == "ok"
+    assert judge(run.report(min_faults=1)).name == "ok"
 
 
 # --- the steps
@@ -200,18 +201,17 @@ def test_the_report_counts_each_fault_of_the_period_that_the_progress_names(
 
 def test_a_run_whose_steps_have_succeeded_is_ok(run: ScriptedRun) -> None:
     report = run.report()
-    assert (report.verdict, report.failed_steps, report.notes) == ("ok", [], [])
+    assert (judge(report).name, report.failed_steps, report.remarks) == ("ok", [], [])
 
 
 @pytest.mark.parametrize("min_faults", [0, 1])
-def test_a_failed_step_makes_the_run_incomplete_wherever_the_verdict_is_shown(
+def test_a_failed_step_makes_the_run_and_its_stored_report_incomplete(
     run: ScriptedRun, min_faults: int
 ) -> None:
     run.steps.failed = ["kill-broker 9: there is no broker 9"]
     report = run.report(min_faults=min_faults)
-    assert (report.verdict, report.failed_steps) == ("incomplete", run.steps.failed)
-    assert run.load.published_verdicts == ["incomplete"]
-    assert last_verdict.load_report(None).verdict == "incomplete"
+    assert (judge(report).name, report.failed_steps) == ("incomplete", run.steps.failed)
+    assert judge(last_verdict.load_report(None)).name == "incomplete"
 
 
 def test_a_failed_step_does_not_hide_a_lost_record(run: ScriptedRun) -> None:
@@ -219,19 +219,19 @@ def test_a_failed_step_does_not_hide_a_lost_record(run: ScriptedRun) -> None:
     run.steps.never_run = [1, 2]
     run.load.store(0, [0, 1, 2])
     report = run.report()
-    assert (report.verdict, report.failed_steps) == ("violated", run.steps.failed)
+    assert (judge(report).name, report.failed_steps) == ("violated", run.steps.failed)
 
 
 def test_a_run_in_whose_whole_duration_no_step_was_due_is_incomplete(run: ScriptedRun) -> None:
     run.steps.never_run = [1, 2]
-    assert run.report().verdict == "incomplete"
+    assert judge(run.report()).name == "incomplete"
 
 
 def test_a_step_that_was_not_due_is_named(run: ScriptedRun) -> None:
     run.steps.never_run = [2]
     report = run.report()
-    assert report.verdict == "ok"
-    assert report.notes == ["steps that were not due before the end of the run: 2"]
+    assert judge(report).name == "ok"
+    assert report.remarks == ["steps that were not due before the end of the run: 2"]
 
 
 def test_the_steps_of_an_interrupted_run_have_not_failed(run: ScriptedRun) -> None:
@@ -258,7 +258,7 @@ def test_a_fault_after_the_exit_of_the_program_does_not_count(run: ScriptedRun) 
     run.steps.at_start = kill_broker_and_let_program_exit
     run.steps.after_end = run.kill_broker
     report = run.report(program=["service"], min_faults=2)
-    assert (report.verdict, report.faults_struck) == ("untested", 1)
+    assert (judge(report).name, report.faults_struck) == ("untested", 1)
     problems = [event.problem for event in run.progress if isinstance(event, StepRan)]
     assert problems == ["", "after the end of the run, so it does not count"]
 
@@ -267,7 +267,7 @@ def test_a_fault_after_the_exit_of_the_program_does_not_count(run: ScriptedRun) 
 
 
 def test_a_run_lasts_for_its_duration(run: ScriptedRun) -> None:
-    assert run.report(duration_ms=20).load.seconds >= 0.02
+    assert run.report(duration_ms=20).of_load.load.seconds >= 0.02
 
 
 @pytest.mark.parametrize(
@@ -280,7 +280,7 @@ def test_the_load_has_the_transactions_of_its_scenario_unless_acks_forbids_them(
     run.load.use_one_transaction(OK)
     run.scenario = Scenario(steps=[STEP], load=LoadOptions(transactions=transactions))
     report = run.report(acks=acks, duration_ms=0)
-    assert (report.transactions is not None) == has_transactions
+    assert (report.of_load.transactions is not None) == has_transactions
 
 
 # --- the program
@@ -300,5 +300,30 @@ def test_damage_in_a_topic_of_the_program_violates_the_run(
 ) -> None:
     run.topics.append("orders")
     run.damage = [Damage(damaged_topic, partition=0, broker=2, file="0.log", what="bad CRC")]
-    assert run.report(program=["service"]).verdict == verdict
-    assert run.load.published_verdicts == [verdict]
+    assert judge(run.report(program=["service"])).name == verdict
+
+
+@pytest.mark.parametrize("topics", [[], ["theirs"]])
+def test_the_report_says_when_the_program_has_no_topic_in_the_cluster(
+    run: ScriptedRun, topics: list[str]
+) -> None:
+    run.topics += topics
+    assert run.report(program=["service"]).remarks == ([] if topics else [NO_TOPIC])
+
+
+# --- the TUI
+
+
+def test_the_tui_gets_the_verdict_that_counts_failed_steps(run: ScriptedRun) -> None:
+    run.steps.failed = ["kill-broker 9: there is no broker 9"]
+    run.report()
+    assert run.load.published_verdicts == ["incomplete"]
+
+
+def test_the_tui_gets_the_verdict_that_counts_damage_in_a_topic_of_the_program(
+    run: ScriptedRun,
+) -> None:
+    run.topics.append("orders")
+    run.damage = [Damage("orders", partition=0, broker=2, file="0.log", what="bad CRC")]
+    run.report(program=["service"])
+    assert run.load.published_verdicts == ["violated"]
