@@ -365,7 +365,7 @@ def test_the_figures_have_the_fields_that_the_load_writes() -> None:
     ):
         written_types = {field.name: field.type for field in msgspec.structs.fields(tool_type)}
         for field in msgspec.structs.fields(tui_type):
-            if field.name == "findings":
+            if field.name in ("findings", "verdict"):  # A run has more verdicts than its load.
                 assert field.name in written_types
             elif field.name not in written_types:
                 assert isinstance(getattr(tool_type, field.name), property)

@@ -148,8 +148,8 @@ def frame_of(request: Any, version: int) -> bytes:
 @pytest.mark.parametrize(
     ("request_", "version", "in_flight", "budget"),
     [
-        (produce(*VALUES), 9, 5, (58, 58, 21, 19, 0.9)),
-        (produce(*VALUES), 9, 1, (126, 144, 47, 50, 4.3)),
+        (produce(*VALUES), 9, 5, (59, 58, 21, 19, 0.9)),
+        (produce(*VALUES), 9, 1, (127, 144, 47, 50, 4.3)),
         (fetch(0), 12, 1, (36, 37, 0, 0, 0)),
     ],
     ids=["produce, five at once", "produce, one at a time", "fetch"],

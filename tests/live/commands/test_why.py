@@ -164,7 +164,9 @@ def test_who_leads_nothing_is_noticed_all_the_same(
     )
     assert result.returncode == 124
     assert [line.split()[-1] for line in result.stdout.splitlines()[:2]] == ["signalled", "died"]
-    assert result.stderr.splitlines() == [
+    kill, *error = result.stderr.splitlines()
+    assert kill.endswith("kill 1 of 1  broker 2")
+    assert error == [
         "error: the step 'recovered' was not reached within 1s",
         "the last step was elected: broker 2 is not back; broker 2 was killed",
         "try: kcluster start-broker 2 -c idle",

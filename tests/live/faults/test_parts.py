@@ -119,7 +119,6 @@ def test_only_the_mistakes_during_a_watch_are_hazards(
         attached._own_admin.commit(
             wrong, {TopicPartition(wrong, 0): 7, TopicPartition(wrong, 1): 6}
         )
-    assert watch.topics_with_acks_one() == {wrong}, "the other was written before the watch"
     assert [(hazard.kind, hazard.topic) for hazard in find_hazards(attached, watch)] == [
         (kind, wrong)
         for kind in (

@@ -116,7 +116,7 @@ class ScriptedRun:
             "StepRunner": self.steps.create,
             "ProgramRunner": lambda: self.program,
             "program_environment": lambda cluster, scenario: {},
-            "ProducerConnectionWatcher": lambda cluster: MagicMock(topics_with_acks_one=set),
+            "ProducerConnectionWatcher": lambda cluster: MagicMock(),
             "find_hazards": lambda cluster, watcher: [],
             "load_verify_target": lambda name: None,
             "verify_cluster": lambda target, on_progress: SimpleNamespace(damage=self.damage),
