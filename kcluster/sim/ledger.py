@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from operator import attrgetter
 
 from kcluster.core.ledger.rows import Note, Row, RowValues, topic_id_of
@@ -16,8 +16,12 @@ class SimLedger:
 
     def __init__(self) -> None:
         self._rows: list[Row] = []
+        self.new_row_hooks: list[Callable[[], None]] = []
+        """Called within the turn in which a broker begins to lead, before it changes its log."""
 
     def new_row(self) -> Row:
+        for hook in self.new_row_hooks:
+            hook()
         self._rows.append(Row.in_memory())
         return self._rows[-1]
 

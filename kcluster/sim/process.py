@@ -25,7 +25,6 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.replication.replica import Replica
 from kcluster.core.turn import (
     AppendOwner,
-    DiskOperation,
     Event,
     ProcessStalled,
     StateMachine,
@@ -71,24 +70,6 @@ def identify_request(connection: int, request: bytes) -> RequestId:
     return connection, int.from_bytes(request[4:8], "big")
 
 
-@dataclass(slots=True)
-class _WatchedCore:
-    """A state machine that calls `before_event` before it handles each event."""
-
-    core: StateMachine
-    before_event: Callable[[], None]
-
-    def handle(self, event: Event, turn: Turn) -> None:
-        self.before_event()
-        self.core.handle(event, turn)
-
-    def after_writes(self, turn: Turn) -> None:
-        self.core.after_writes(turn)
-
-    def on_disk_failure(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
-        self.core.on_disk_failure(turn, operation, errno)
-
-
 @dataclass(slots=True, kw_only=True)
 class SimProcess:
     """A simulated server process: the controller or a broker."""
@@ -102,8 +83,6 @@ class SimProcess:
     """Called when the process exits by itself, or is killed in a turn. It gets the new state, and
     the error that has caused the exit or an empty string."""
     session_timeout_ms: int
-    within_turn: Callable[[], None] | None = None
-    """Called before each event of a turn that has several."""
     state: ProcessStateName = STOPPED
     incarnation: int = 0
     restart: RestartKind = RestartKind.CLEAN
@@ -216,11 +195,8 @@ class SimProcess:
         assert self.core is not None and self.world is not None
         self.turns += 1
         self.world.changed.clear()
-        core = self.core
-        if self.within_turn is not None and len(events) > 1:
-            core = _WatchedCore(core, self.within_turn)
         try:
-            run_turn(core, events, self._turn, self.world)
+            run_turn(self.core, events, self._turn, self.world)
         except KilledInTurn:
             self.died_in_turn = True
             self.watch(self, events)

@@ -29,8 +29,9 @@ def test_a_cluster_survives_the_faults_of_a_seed(seed):
 
 
 @pytest.mark.long
-def test_a_deletion_in_the_first_turn_of_a_leader_is_no_loss():
-    assert Simulation(166).run().has_passed
+@pytest.mark.parametrize("seed", [166, 401])
+def test_a_deletion_in_the_first_turn_of_a_leader_is_no_loss(seed):
+    assert Simulation(seed).run().has_passed
 
 
 @pytest.mark.extended

@@ -1,6 +1,6 @@
 """Reads the log of each leader from its files, to learn which records it writes and removes.
 
-`ledger_observer` compares the ledger with these facts. So this module never reads the ledger, and
+`ledger_observer` compares the ledger with these facts. So this module reads none of its rows, and
 it tolerates every fault that loses records.
 """
 
@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import partial
 from typing import NamedTuple
 
 from kcluster.basics.partitions import TopicPartition
@@ -62,6 +61,7 @@ class LeaderLogs:
     """Follows all leaderships of a cluster. It does not influence the simulation."""
 
     def __init__(self, cluster: SimCluster) -> None:
+        self._cluster = cluster
         self.newest: dict[PartitionKey, Leadership] = {}
         """The leadership with the highest epoch of each partition, which may have ended."""
         self.topic_names: dict[bytes, str] = {}
@@ -70,9 +70,7 @@ class LeaderLogs:
         """For each broker, the last record with this content that it has had as a leader."""
         cluster.watchers.append(lambda process, _: self._read_changes(process))
         cluster.ending_hooks.append(lambda process, _: self._on_process_exit(process))
-        for process in cluster.processes.values():
-            # A broker may begin to lead, and delete records, in the same turn.
-            process.within_turn = partial(self._read_changes, process, is_turn_over=False)
+        cluster.ledger.new_row_hooks.append(self._find_new_leader)
 
     def identify(self, broker: int, content: RecordContent) -> WrittenRecord | None:
         """Return the record that a response of this broker refers to; None if no leader had it."""
@@ -85,6 +83,11 @@ class LeaderLogs:
         for leading in self._leading.values():
             for leadership in leading.values():
                 self._read_whole_log(leadership)
+
+    def _find_new_leader(self) -> None:
+        """Read a new leader's log at once, because it may delete records in the same turn."""
+        for process in self._cluster.live_processes():
+            self._read_changes(process, is_turn_over=False)
 
     def _on_process_exit(self, process: SimProcess) -> None:
         # A disk error ends a process without an end of its turn.

@@ -71,16 +71,14 @@ class LedgerObserver:
             leader_epochs = [row.leader_epoch for row in rows]
             check_one_row_per_epoch(facts.tp, leader_epochs)
             require(
-                newest.leader_epoch in leader_epochs,
+                leader_epochs[-1:] == [newest.leader_epoch],
                 LEDGER_RULE,
-                "each leader has a row in the ledger",
-                f"{facts.tp} has none for leader epoch {newest.leader_epoch}",
+                "the newest leader has the last row in the ledger",
+                f"{facts.tp} is in leader epoch {newest.leader_epoch}, with rows for {leader_epochs}",
             )
-            # A later leadership has ended in the turn in which it began, so its log is unknown.
-            tree = LeadershipTree([row for row in rows if row.leader_epoch <= newest.leader_epoch])
             losses = [
                 ReportedLoss(lost.leader_epoch, lost.offsets, lost.is_upper_bound)
-                for lost in tree.find_losses()
+                for lost in LeadershipTree(rows).find_losses()
             ]
             counts = check_reported_losses(facts, losses)
             reached["acknowledged record lost"] += counts.lost
