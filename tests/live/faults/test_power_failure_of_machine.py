@@ -49,6 +49,7 @@ NOT_NEEDED = re.compile(
     .*/lock | .*\.tmp | .*/snapshots/\.old(/.*)?
     | .*/logs/.*\.(log|jsonl)
     | .*/security/(registry\.token|salts\.key)  # A start makes them again.
+    | .*/data/ledger(/.*)?  # A start begins a new one.
     # The simulated power failures cover the other files of servers.
     | .*/data/(broker-\d+|coordinator)/(?!\.kcluster_boot_id).*
     """,
@@ -194,6 +195,7 @@ def test_the_data_can_be_kept_whichever_file_is_empty(disk: Path) -> None:
         path
         for path in entries(disk)
         if path.is_file() and not re.search(r"/(broker-\d+|coordinator)/|\.log$", str(path))
+        if "ledger/broker-2" not in str(path)  # The next start deletes that of a removed broker.
     ]
     needed_repair = set()
     for path in paths:

@@ -42,9 +42,9 @@ def any_value(kind: Any, source: random.Random) -> Any:
         return any_value(source.choice(typing.get_args(kind)), source)
     if origin is typing.Literal:
         return source.choice(typing.get_args(kind))
-    if origin is list:
+    if origin in (list, set):
         [element] = typing.get_args(kind)
-        return [any_value(element, source) for _ in range(source.choice((0, 1, 3)))]
+        return origin(any_value(element, source) for _ in range(source.choice((0, 1, 3))))
     if origin is dict:
         return {
             any_value(key, source): any_value(value, source)
