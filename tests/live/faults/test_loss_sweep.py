@@ -181,7 +181,7 @@ def test_a_scenario_fails_in_python_and_in_junit(tmp_path: Path) -> None:
     scenario.write_text(f'duration = "4s"\n[[steps]]\n{step}')
     with prepared_scene(replace(FAULTS["power-of-one"], prepare=stop_writing)) as scene:
         chaos = scene.cluster.chaos(scenario)
-        with pytest.raises(CheckFailed, match=r"acknowledged records lost in \w+\.r1"):
+        with pytest.raises(CheckFailed, match=r"\w+\.r1 lost .*acknowledged records"):
             chaos.wait()
         with pytest.raises(KeyError), chaos:
             raise KeyError
@@ -189,8 +189,10 @@ def test_a_scenario_fails_in_python_and_in_junit(tmp_path: Path) -> None:
             raise SystemExit(0)
         assert (chaos.report["verdict"], chaos.report["failed_steps"]) == ("lost", [])
         junit = ElementTree.fromstring(scene.run("chaos report -o junit"))
-        [failure] = junit.iter("failure")
-        assert ".r1 lost " in failure.text
+        failed = [case for case in junit.iter("testcase") if case[0].tag == "failure"]
+        *topics, run = failed  # The block has raised an exception, too.
+        assert topics and all(f"{case.get('name')} lost " in case[0].text for case in topics)
+        assert run.get("name") == "the run"
         scene.run("topic delete acks1.r1 all.r1 transactions.r1")
         with pytest.raises(CheckFailed, match="exceeded --max-outage"):
             scene.cluster.chaos(scenario, max_outage=0.5).wait()
