@@ -359,16 +359,16 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
     They are among the `problems`."""
     broker_session_ms: int = 0
     """The time after which the coordinator fences a broker that sends no heartbeats."""
-    losses: list[Loss] = []
-    """The acknowledged records that are lost, or may be. An entry stays until the records are back,
-    the cluster stops, a snapshot is restored, or its topic is deleted."""
-    unknown_losses: str = ""
-    """Why there may be further losses; empty if the ledger is complete, or for any other Kafka."""
     possible_losses: dict[str, dict[int, int]] | None = None
     """The wall clock time in ms of the last of `losses`, by topic and partition. None for any other
     Kafka, and if no loss is known although there may be some."""
     lost_records: dict[str, dict[int, int]] = {}
     """The number of offsets in `losses`, by topic and partition."""
+    losses: list[Loss] = []
+    """The acknowledged records that are lost, or may be. An entry stays until the records are back,
+    the cluster stops, a snapshot is restored, or its topic is deleted."""
+    unknown_losses: str = ""
+    """Why there may be further losses; empty if the ledger is complete, or for any other Kafka."""
 
     @property
     def is_healthy(self) -> bool:
