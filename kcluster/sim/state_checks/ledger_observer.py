@@ -74,7 +74,7 @@ class LedgerObserver:
                 leader_epochs[-1:] == [newest.leader_epoch],
                 LEDGER_RULE,
                 "the newest leader has the last row in the ledger",
-                f"{facts.tp} is in leader epoch {newest.leader_epoch}, with rows for {leader_epochs}",
+                f"{facts.tp} has leader epoch {newest.leader_epoch}, and rows for {leader_epochs}",
             )
             losses = [
                 ReportedLoss(lost.leader_epoch, lost.offsets, lost.is_upper_bound)
